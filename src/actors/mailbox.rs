@@ -35,12 +35,12 @@ pub enum MailboxError {
 /// A permit for one message in a mailbox. It is released on drop.
 #[derive(Debug)]
 pub struct Slot {
-    _place: Reservation,
+    _permit: Reservation,
 }
 
 impl Slot {
-    fn take(places: &Budget) -> Option<Self> {
-        places.try_reserve(1).map(|_place| Self { _place })
+    fn take(permits: &Budget) -> Option<Self> {
+        permits.try_reserve(1).map(|_permit| Self { _permit })
     }
 }
 
@@ -139,12 +139,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_gives_its_place_back_however_its_message_ends() {
+    fn a_dropped_slot_releases_its_permit() {
         let taken = Budget::new(2);
-        let first = Slot::take(&taken).expect("a free place");
-        let second = Slot::take(&taken).expect("a free place");
+        let first = Slot::take(&taken).expect("a free permit");
+        let second = Slot::take(&taken).expect("a free permit");
         assert!(Slot::take(&taken).is_none());
-        assert_eq!(taken.used(), 2, "a refusal takes no place");
+        assert_eq!(taken.used(), 2, "a rejection takes no permit");
         drop(first);
         assert!(Slot::take(&taken).is_some());
         drop(second);

@@ -61,11 +61,11 @@ pub type Reasons = Arc<[Distrust]>;
 /// Whether a node's data is trusted. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Trust {
-    shared: Arc<Shared>,
+    state: Arc<TrustState>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct TrustState {
     reasons: watch::Sender<Reasons>,
     /// The forbidden duties, with one bit for each [`Duty`]. It is updated under the lock of
     /// `reasons`.
@@ -76,7 +76,7 @@ impl Trust {
     /// Creates the state of a trusted node.
     pub fn new() -> Self {
         let reasons = watch::Sender::new(Reasons::from([]));
-        Self { shared: Arc::new(Shared { reasons, forbidden: AtomicU8::new(0) }) }
+        Self { state: Arc::new(TrustState { reasons, forbidden: AtomicU8::new(0) }) }
     }
 
     /// Adds a reason for distrust.
@@ -108,7 +108,7 @@ impl Trust {
 
     /// Returns whether no reason forbids `duty`.
     pub fn may(&self, duty: Duty) -> bool {
-        self.shared.forbidden.load(Ordering::Acquire) & duty.bit() == 0
+        self.state.forbidden.load(Ordering::Acquire) & duty.bit() == 0
     }
 
     /// Returns a retryable error if the node must not serve clients, because another node can.
@@ -128,12 +128,12 @@ impl Trust {
 
     /// Returns the current reasons.
     pub fn reasons(&self) -> Reasons {
-        Arc::clone(&self.shared.reasons.borrow())
+        Arc::clone(&self.state.reasons.borrow())
     }
 
     /// Subscribes to the reasons.
     pub fn watch(&self) -> watch::Receiver<Reasons> {
-        self.shared.reasons.subscribe()
+        self.state.reasons.subscribe()
     }
 
     /// Returns the reasons in one line, which is empty if there are none.
@@ -153,13 +153,13 @@ impl Trust {
     }
 
     fn change(&self, edit: impl FnOnce(&mut Vec<Distrust>) -> bool) -> bool {
-        self.shared.reasons.send_if_modified(|published| {
+        self.state.reasons.send_if_modified(|published| {
             let mut reasons = published.to_vec();
             if !edit(&mut reasons) {
                 return false;
             }
             let forbidden = reasons.iter().fold(0, |bits, reason| bits | forbids(reason));
-            self.shared.forbidden.store(forbidden, Ordering::Release);
+            self.state.forbidden.store(forbidden, Ordering::Release);
             *published = reasons.into();
             true
         })
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_forbids_what_rests_on_what_it_speaks_of() {
+    fn each_reason_forbids_the_duties_that_it_affects() {
         let damaged = Distrust::StateDamaged { detail: "record 7".to_owned() };
         for (reason, expected) in [
             (damaged, [false; 3]),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_taken_back_leaves_the_others() {
+    fn clearing_a_reason_leaves_the_others() {
         let trust = Trust::new();
         trust.distrust(Distrust::Unclaimed);
         trust.distrust(Distrust::LogLostEntries { until: Some(3) });
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn watchers_hear_of_changes_only() {
+    fn subscribers_are_notified_only_of_changes() {
         let trust = Trust::new();
         let watch = trust.watch();
         trust.regain("unclaimed");

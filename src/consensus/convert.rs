@@ -86,7 +86,7 @@ mod tests {
     use crate::types::PeerAddress;
 
     #[test]
-    fn every_kind_of_entry_survives_the_way_there_and_back() {
+    fn every_kind_of_entry_survives_a_round_trip() {
         let address = PeerAddress { name: "a".into(), peer_addr: "127.0.0.1:1".into() };
         let membership = MembershipConfig {
             voter_sets: vec![BTreeSet::from([1]), BTreeSet::from([1, 2])],
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_survives_the_way_there_and_back() {
+    fn a_vote_survives_a_round_trip() {
         for committed in [false, true] {
             let vote = Vote { term: 3, node_id: 9, committed };
             assert_eq!(vote_from_openraft(&vote_to_openraft(&vote)), vote);

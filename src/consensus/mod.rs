@@ -71,7 +71,7 @@ impl RaftTypeConfig for TypeConfig {
     type Entry = Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>
-        = Told<T>
+        = OutcomeCallback<T>
     where
         T: Send + 'static;
     type Batch<T>
@@ -83,16 +83,16 @@ impl RaftTypeConfig for TypeConfig {
 
 /// A callback that receives the outcome of a proposal. It is dropped without being called if
 /// consensus stops.
-pub struct Told<T>(Box<dyn FnOnce(T) + Send>);
+pub struct OutcomeCallback<T>(Box<dyn FnOnce(T) + Send>);
 
-impl<T> Told<T> {
+impl<T> OutcomeCallback<T> {
     /// Wraps `callback`. It runs in the task that applies the entry, so it must be quick.
-    pub fn new(tell: impl FnOnce(T) + Send + 'static) -> Self {
-        Self(Box::new(tell))
+    pub fn new(callback: impl FnOnce(T) + Send + 'static) -> Self {
+        Self(Box::new(callback))
     }
 }
 
-impl<T: Send + 'static> Responder<TypeConfig, T> for Told<T> {
+impl<T: Send + 'static> Responder<TypeConfig, T> for OutcomeCallback<T> {
     fn on_complete(self, result: T) {
         (self.0)(result);
     }

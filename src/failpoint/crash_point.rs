@@ -25,18 +25,18 @@ pub fn crash_point(name: &'static str) {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    static ASKED_FOR: OnceLock<Option<(String, u64)>> = OnceLock::new();
+    static SELECTED: OnceLock<Option<(String, u64)>> = OnceLock::new();
     static TIMES_REACHED: AtomicU64 = AtomicU64::new(0);
 
     hold(name);
-    let asked_for = ASKED_FOR.get_or_init(|| parse(&std::env::var(VARIABLE).ok()?));
-    let Some((wanted, nth)) = asked_for else { return };
+    let selected = SELECTED.get_or_init(|| parse(&std::env::var(VARIABLE).ok()?));
+    let Some((wanted, nth)) = selected else { return };
     if wanted != name || TIMES_REACHED.fetch_add(1, Ordering::SeqCst) + 1 != *nth {
         return;
     }
     let mut output = std::io::stdout().lock();
-    let _the_test_sees_it_missing = writeln!(output, "crash point {name}");
-    let _the_test_sees_it_missing = output.flush();
+    let _detected_by_test = writeln!(output, "crash point {name}");
+    let _detected_by_test = output.flush();
     drop(output);
     loop {
         std::thread::park();
@@ -49,21 +49,21 @@ fn hold(name: &'static str) {
     use std::path::PathBuf;
     use std::sync::OnceLock;
 
-    const LOOK_EVERY: Duration = Duration::from_millis(10);
+    const POLL_INTERVAL: Duration = Duration::from_millis(10);
     static DIRECTORY: OnceLock<Option<PathBuf>> = OnceLock::new();
 
     let directory = DIRECTORY.get_or_init(|| std::env::var_os(HOLD_VARIABLE).map(PathBuf::from));
     let Some(directory) = directory else { return };
-    let asked_for = directory.join(name);
-    if !asked_for.exists() {
+    let selected = directory.join(name);
+    if !selected.exists() {
         return;
     }
     // The rest of the node keeps running, even with a single worker thread.
     crate::runtime::in_place(|| {
         let reached = directory.join(format!("{name}.reached"));
-        let _the_test_sees_it_missing = std::fs::write(reached, std::process::id().to_string());
-        while asked_for.exists() {
-            std::thread::park_timeout(LOOK_EVERY);
+        let _detected_by_test = std::fs::write(reached, std::process::id().to_string());
+        while selected.exists() {
+            std::thread::park_timeout(POLL_INTERVAL);
         }
     });
 }

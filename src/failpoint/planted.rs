@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_fault_has_a_name_of_its_own() {
+    fn every_fault_has_a_unique_name() {
         for fault in Fault::ALL {
             assert_eq!(Fault::named(fault.name()), fault);
         }

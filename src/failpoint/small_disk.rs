@@ -19,8 +19,8 @@ pub(crate) fn small_disk() -> Option<(u64, u64)> {
         }
     }
 
-    let asked = std::env::var(SMALL_DISK_VARIABLE).ok()?;
-    let (total, directory) = asked.split_once(':')?;
+    let setting = std::env::var(SMALL_DISK_VARIABLE).ok()?;
+    let (total, directory) = setting.split_once(':')?;
     let total: u64 = total.parse().ok()?;
     Some((total, total.saturating_sub(used(Path::new(directory)))))
 }

@@ -51,12 +51,12 @@ pub(super) struct Claiming {
 impl Claiming {
     /// Suspends the duties that need an accepted claim, and starts a task that waits for its
     /// acceptance.
-    pub(super) fn begin(self, state: &StateStore, is_at_home: bool, tasks: &Tasks) {
+    pub(super) fn begin(self, state: &StateStore, is_at_known_address: bool, tasks: &Tasks) {
         let node_id = self.directory.identity().node_id;
         if let Some(applied) = state.applied().borrow().log_id {
             self.log.is_applied(applied.index);
         }
-        let has_moved = !is_at_home && state.member(node_id).is_some();
+        let has_moved = !is_at_known_address && state.member(node_id).is_some();
         if has_moved && !is_only_voter(&state.voters(), node_id) {
             self.trust.distrust(Distrust::Unclaimed);
         }
@@ -69,8 +69,8 @@ impl Claiming {
 
     async fn settle(self, node_id: NodeId, mut node_registry: watch::Receiver<Arc<StoreRegistry>>) {
         let claim = loop {
-            let taken = node_registry.borrow_and_update().claims.get(&node_id).copied();
-            match taken.filter(|taken| taken.nonce == self.started.claim.nonce) {
+            let accepted = node_registry.borrow_and_update().claims.get(&node_id).copied();
+            match accepted.filter(|accepted| accepted.nonce == self.started.claim.nonce) {
                 Some(claim) => break claim,
                 None if node_registry.changed().await.is_err() => return,
                 None => {}

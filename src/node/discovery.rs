@@ -64,8 +64,9 @@ impl Discovery {
             None => discard_if_unused(directory, &log, map_bytes).await?,
         };
         let is_listed = |list: &InitialCluster| list.node_id(&config.name).is_some();
-        let may_found = is_empty && !config.learner && config.initial_cluster.iter().any(is_listed);
-        if may_found && discovery.holder().await.is_none() {
+        let may_bootstrap =
+            is_empty && !config.learner && config.initial_cluster.iter().any(is_listed);
+        if may_bootstrap && discovery.holder().await.is_none() {
             config.join.clear();
         } else {
             config.initial_cluster = None;
@@ -85,15 +86,15 @@ impl Discovery {
             Some(Err(error)) => !error.is_retryable(),
             None => false,
         };
-        statuses.iter().position(has_data).map(|place| self.contacts[place].as_str())
+        statuses.iter().position(has_data).map(|position| self.contacts[position].as_str())
     }
 
     async fn status(&self, address: &str) -> Option<Result<NodeStatus, RequestError>> {
-        let asked = async {
+        let request = async {
             let connection = connect_store(address, &self.options).await.ok()?;
             connection.client.status(call_context(STATUS_MAX)).await.ok()
         };
-        timeout(STATUS_MAX, asked).await.ok()?
+        timeout(STATUS_MAX, request).await.ok()?
     }
 
     /// Removes the member that this node was before it lost its data. Returns `None` if there is no

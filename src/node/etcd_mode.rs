@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::bootstrap;
 use super::error::StartError;
-use super::founding;
 use super::limits::log_options;
 use super::storage::OpenStorage;
 use crate::actors::RaftHandle;
@@ -49,7 +49,7 @@ pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartEr
         && PeerBook::read(directory).is_ok_and(|peers| peers.is_empty())
     {
         let identity = Identity::read(&directory.join(IDENTITY))?;
-        let is_other = |list| !founding::may_found(&identity, list, true);
+        let is_other = |list| !bootstrap::may_bootstrap(&identity, list, true);
         if config.initial_cluster.as_ref().is_some_and(is_other) || !config.join.is_empty() {
             super::storage::prepare(config).await?;
             discard_if_unused(directory, &log_options(config), config.storage.state_map_bytes)

@@ -38,9 +38,9 @@ impl FaultSources {
 }
 
 async fn refusal(reason: watch::Sender<Option<String>>) -> ExitReason {
-    let mut told = reason.subscribe();
-    let told = told.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
-    ExitReason::NotRecognised(told.unwrap_or_default())
+    let mut reports = reason.subscribe();
+    let reports = reports.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+    ExitReason::NotRecognised(reports.unwrap_or_default())
 }
 
 /// Waits for a storage failure. A corrupt state is not reported as a disk failure. Instead, the

@@ -39,7 +39,7 @@ pub(super) fn register(
         let history = status.revision.saturating_sub(status.compact_revision);
         metrics.history(history, state.leases());
         metrics.watches(handles.watches.watches());
-        metrics.access_key_ends(next_end(handles.auth.view().tables()));
+        metrics.access_key_ends(next_expiry(handles.auth.view().tables()));
         if let Ok(stats) = log.stats() {
             let gauges = DatabaseGauges {
                 file_bytes: stats.file_bytes,
@@ -67,7 +67,7 @@ pub(super) fn register(
 
 /// Returns when the next access key expires, in seconds since 1970. It ignores expired keys, and
 /// temporary ones, which are meant to expire.
-fn next_end(tables: &AccessTables) -> Option<u64> {
+fn next_expiry(tables: &AccessTables) -> Option<u64> {
     let now = wall().as_secs();
     let active = tables.keys.values().filter(|key| key.active && !key.limits.is_temporary);
     active.map(|key| key.limits.ends_seconds).filter(|ends| *ends > now).min()

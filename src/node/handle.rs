@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::error::StartError;
 use super::instance::{Endpoints, Instance, wait_until_free};
 use super::joining;
-use super::life::{Life, live};
+use super::lifecycle::{Lifecycle, run_lifecycle};
 use crate::actors::raft::NodeDescription;
 use crate::actors::{ExitReason, NodeHandles};
 use crate::config::NodeConfig;
@@ -22,7 +22,7 @@ use crate::telemetry::NodeMetrics;
 use crate::types::{ActorHealth, NodeId};
 
 /// The timeout of one readiness check in [`Node::ready`].
-const READY_TRY_MAX: Duration = Duration::from_secs(2);
+const READY_CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// The pause between two readiness checks.
 const READY_PAUSE: Duration = Duration::from_millis(20);
@@ -36,7 +36,7 @@ pub struct Node {
     pub(crate) endpoints: Endpoints,
     pub(super) description: NodeDescription,
     pub(super) data_dir: PathBuf,
-    pub(super) life: Arc<Life>,
+    pub(super) lifecycle: Arc<Lifecycle>,
     metrics: NodeMetrics,
     handles: OnceLock<NodeHandles>,
     stop: DropGuard,
@@ -65,7 +65,7 @@ impl Node {
     }
 
     fn of(instance: Instance, config: NodeConfig) -> Self {
-        let (life, stop) = (Arc::new(Life::new(&instance)), CancellationToken::new());
+        let (lifecycle, stop) = (Arc::new(Lifecycle::new(&instance)), CancellationToken::new());
         Self {
             endpoints: instance.endpoints.clone(),
             description: instance.actors.handles.raft.node().clone(),
@@ -74,9 +74,14 @@ impl Node {
             handles: OnceLock::new(),
             #[cfg(test)]
             supervisor: instance.actors.supervisor(),
-            root: run_root(live(Box::new(instance), config, life.clone(), stop.clone())),
+            root: run_root(run_lifecycle(
+                Box::new(instance),
+                config,
+                lifecycle.clone(),
+                stop.clone(),
+            )),
             stop: stop.drop_guard(),
-            life,
+            lifecycle,
         }
     }
 
@@ -124,18 +129,18 @@ impl Node {
     /// # Panics
     /// If it is first called during a repair, or after a failed repair.
     pub fn handles(&self) -> &NodeHandles {
-        self.handles.get_or_init(|| self.life.pin().expect("the node is not being repaired"))
+        self.handles.get_or_init(|| self.lifecycle.pin().expect("the node is not being repaired"))
     }
 
     /// Returns the handles without ruling out a repair.
     #[cfg(test)]
     pub(crate) fn current_handles(&self) -> NodeHandles {
-        self.life.handles().expect("the node runs")
+        self.lifecycle.handles().expect("the node runs")
     }
 
     /// Returns the health of the node's actors and their tasks. Empty during a repair.
     pub fn actors(&self) -> Vec<ActorHealth> {
-        self.life.handles().map_or_else(Vec::new, |handles| handles.health.actors())
+        self.lifecycle.handles().map_or_else(Vec::new, |handles| handles.health.actors())
     }
 
     /// Returns the metrics of the node.
@@ -146,7 +151,7 @@ impl Node {
     /// Reloads the listeners' certificates immediately. Otherwise the node detects changed files
     /// within a few seconds.
     pub fn reload_certificates(&self) {
-        if let Some(handles) = self.life.handles() {
+        if let Some(handles) = self.lifecycle.handles() {
             handles.certificates.reload();
         }
     }
@@ -163,8 +168,8 @@ impl Node {
     /// The exit reason, if the node has failed.
     pub async fn ready(&self) -> Result<(), ExitReason> {
         let is_ready = async || {
-            let Some(handles) = self.life.handles() else { return false };
-            let checked = handles.check_ready(Instant::now() + READY_TRY_MAX).await;
+            let Some(handles) = self.lifecycle.handles() else { return false };
+            let checked = handles.check_ready(Instant::now() + READY_CHECK_MAX).await;
             checked.inspect_err(|error| tracing::debug!(%error, "not ready yet")).is_ok()
         };
         let ready = async {
@@ -184,12 +189,12 @@ impl Node {
 
     /// Waits until the node has failed and must be shut down.
     pub async fn failed(&self) -> ExitReason {
-        self.life.ended().await
+        self.lifecycle.ended().await
     }
 
     /// Takes the error of a failed repair, which has its own exit code.
     pub(super) fn take_repair_error(&self) -> Option<StartError> {
-        self.life.take_repair_error()
+        self.lifecycle.take_repair_error()
     }
 
     /// Shuts the node down gracefully. On return the data directory is unlocked, and the same

@@ -38,7 +38,7 @@ use crate::types::{
 };
 
 /// How long the node keeps contacting members before it gives up.
-const ASK_MAX: Duration = Duration::from_secs(120);
+const JOIN_REQUEST_MAX: Duration = Duration::from_secs(120);
 /// The timeout for one member's response.
 const CALL_MAX: Duration = Duration::from_secs(10);
 /// How long a node that must be announced waits for its contacts to learn of the announcement.
@@ -51,7 +51,7 @@ const JOINED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Returns the identity of a node that starts or resumes a join, or `None` for any other node.
 pub(super) async fn identity(
     config: &NodeConfig,
-    introduction: &ConnectOptions,
+    join_options: &ConnectOptions,
     discovery: Option<&Discovery>,
     client: SocketAddr,
     peer: SocketAddr,
@@ -59,8 +59,8 @@ pub(super) async fn identity(
     let map_bytes = config.storage.state_map_bytes;
     let held = blocking(config, move |path| detached::held(path, map_bytes)).await?;
     let held = held.map(|(cluster_id, state)| (cluster_id, state.applied));
-    let begun = begin(config, held.is_some()).map_err(JoinError::from)?;
-    let Some(mut joining) = begun else { return Ok(None) };
+    let existing = begin(config, held.is_some()).map_err(JoinError::from)?;
+    let Some(mut joining) = existing else { return Ok(None) };
     let (cluster_id, ticket) = match joining.given {
         Some(given) => given,
         None => {
@@ -76,14 +76,14 @@ pub(super) async fn identity(
             // With this cluster ID, a member rejects the state of another cluster before a join
             // begins.
             let options =
-                ConnectOptions { cluster_id: held.map(|it| it.0), ..introduction.clone() };
+                ConnectOptions { cluster_id: held.map(|it| it.0), ..join_options.clone() };
             if config.etcd_mode.is_some() {
                 await_announcement(&joining.contacts, &options, &request).await?;
             }
-            let asked = ClusterRequest::Join { request, held: held.and_then(|it| it.1) };
+            let call = ClusterRequest::Join { request, held: held.and_then(|it| it.1) };
             let (given, unusable) =
-                ask_to_join(&joining.contacts, &options, discovery, asked).await?;
-            tell_what_becomes_of(held, unusable.as_deref());
+                request_join(&joining.contacts, &options, discovery, call).await?;
+            log_state_reuse(held, unusable.as_deref());
             (joining.given, joining.empties) = (Some(given), unusable.is_some());
             joining.write(&config.data_dir).map_err(JoinError::from)?;
             given
@@ -97,7 +97,7 @@ pub(super) async fn identity(
 }
 
 /// Logs whether the join uses the state in the data directory.
-fn tell_what_becomes_of(held: Option<(ClusterId, Option<LogId>)>, unusable: Option<&str>) {
+fn log_state_reuse(held: Option<(ClusterId, Option<LogId>)>, unusable: Option<&str>) {
     let Some((_, Some(last))) = held else { return };
     match unusable {
         None => tracing::info!(
@@ -127,18 +127,18 @@ async fn blocking<T: Send + 'static>(
 /// or detached.
 fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, StorageError> {
     let directory = &config.data_dir;
-    if let Some(mut begun) = Joining::read(directory)? {
-        if !begun.discarded {
+    if let Some(mut existing) = Joining::read(directory)? {
+        if !existing.discarded {
             // Addresses in the configuration are newer than the recorded ones.
             if !config.contacts().is_empty() {
-                begun.contacts = config.contacts().to_vec();
+                existing.contacts = config.contacts().to_vec();
             }
-            return Ok(Some(begun));
+            return Ok(Some(existing));
         }
-        begun.discard(directory)?;
+        existing.discard(directory)?;
     }
-    let is_a_nodes = Joining::is_made(directory) && !is_detached;
-    if config.contacts().is_empty() || is_a_nodes {
+    let is_initialized = Joining::is_made(directory) && !is_detached;
+    if config.contacts().is_empty() || is_initialized {
         return Ok(None);
     }
     // A failed join empties the directory, so it must not start in one that has other files.
@@ -180,45 +180,45 @@ async fn await_announcement(
             );
             return Err(JoinError::Refused(RequestError::Refused { reason }));
         }
-        let is_final = |it: &Result<_, AskError>| matches!(it, Err(AskError::NotThere(_)));
+        let is_final = |it: &Result<_, ContactError>| matches!(it, Err(ContactError::NotThere(_)));
         match lists.last() {
-            Some(Err(AskError::NotThere(reason))) if lists.iter().all(is_final) => {
+            Some(Err(ContactError::NotThere(reason))) if lists.iter().all(is_final) => {
                 return Err(JoinError::NotThere(reason.clone()));
             }
-            _ if started.elapsed() < ASK_MAX => sleep(PAUSE).await,
+            _ if started.elapsed() < JOIN_REQUEST_MAX => sleep(PAUSE).await,
             _ => return Err(JoinError::NoResponse("no member responds".to_owned())),
         }
     }
 }
 
 /// Fetches the member list from one contact.
-async fn members(contact: &str, options: &ConnectOptions) -> Result<Vec<Member>, AskError> {
+async fn members(contact: &str, options: &ConnectOptions) -> Result<Vec<Member>, ContactError> {
     let connection = connect_store(contact, options).await?;
     match timeout(CALL_MAX, connection.client.members(call_context(CALL_MAX))).await {
         Ok(Ok(members)) => Ok(members?),
-        Ok(Err(_)) | Err(_) => Err(AskError::Later(format!("{contact} did not respond"))),
+        Ok(Err(_)) | Err(_) => Err(ContactError::Transient(format!("{contact} did not respond"))),
     }
 }
 
-async fn ask_to_join(
+async fn request_join(
     contacts: &[String],
-    introduction: &ConnectOptions,
+    join_options: &ConnectOptions,
     discovery: Option<&Discovery>,
     request: ClusterRequest,
 ) -> Result<((ClusterId, JoinTicket), Option<String>), JoinError> {
-    let give_up = Instant::now() + ASK_MAX;
-    let mut told = BTreeSet::new();
+    let give_up = Instant::now() + JOIN_REQUEST_MAX;
+    let mut logged = BTreeSet::new();
     loop {
         let (mut reason, mut all_refused) = (String::new(), true);
         for contact in contacts {
-            match ask(contact, introduction, request.clone()).await {
+            match call_member(contact, join_options, request.clone()).await {
                 Ok(ClusterResponse::Ticket { cluster_id, ticket, unusable }) => {
                     return Ok(((cluster_id, ticket), unusable));
                 }
                 Ok(_) => return Err(JoinError::Nonsense(contact.clone())),
-                Err(AskError::Later(failed)) => (reason, all_refused) = (failed, false),
-                Err(AskError::NotThere(refused)) => reason = refused,
-                Err(AskError::Refused(error)) => {
+                Err(ContactError::Transient(failed)) => (reason, all_refused) = (failed, false),
+                Err(ContactError::NotThere(refused)) => reason = refused,
+                Err(ContactError::Refused(error)) => {
                     let (Some(discovery), ClusterRequest::Join { request: me, .. }) =
                         (discovery, &request)
                     else {
@@ -235,7 +235,7 @@ async fn ask_to_join(
                 }
             }
             // Each reason is logged immediately, but only once.
-            if told.insert((contact, reason.clone())) {
+            if logged.insert((contact, reason.clone())) {
                 tracing::warn!(
                     contact,
                     reason,
@@ -254,9 +254,9 @@ async fn ask_to_join(
 }
 
 /// The reason why a member did not let the node join.
-enum AskError {
+enum ContactError {
     /// A retry may succeed, for example because the member is starting or has no leader yet.
-    Later(String),
+    Transient(String),
     /// No retry can succeed at this address, because the port, the cluster key or the cluster is
     /// wrong.
     NotThere(String),
@@ -264,18 +264,18 @@ enum AskError {
     Refused(RequestError),
 }
 
-impl From<RequestError> for AskError {
+impl From<RequestError> for ContactError {
     fn from(error: RequestError) -> Self {
-        if error.is_retryable() { Self::Later(error.to_string()) } else { Self::Refused(error) }
+        if error.is_retryable() { Self::Transient(error.to_string()) } else { Self::Refused(error) }
     }
 }
 
-impl From<ConnectError> for AskError {
+impl From<ConnectError> for ContactError {
     fn from(error: ConnectError) -> Self {
         let reason = error.to_string();
         match error {
             ConnectError::Handshake { source, .. } if is_final(&source) => Self::NotThere(reason),
-            _ => Self::Later(reason),
+            _ => Self::Transient(reason),
         }
     }
 }
@@ -298,7 +298,7 @@ fn is_final(error: &HandshakeError) -> bool {
 
 /// Returns the options with which a node that has the cluster key connects to members before it is
 /// one itself.
-pub(super) fn introduction(
+pub(super) fn join_options(
     cluster_key: Option<&ClusterKey>,
     tls: Option<TlsClient>,
 ) -> ConnectOptions {
@@ -307,29 +307,29 @@ pub(super) fn introduction(
 }
 
 /// Sends a request to one member.
-async fn ask(
+async fn call_member(
     contact: &str,
     options: &ConnectOptions,
     request: ClusterRequest,
-) -> Result<ClusterResponse, AskError> {
+) -> Result<ClusterResponse, ContactError> {
     let connection = connect_store(contact, options).await?;
-    let asked = connection.client.cluster(call_context(CALL_MAX), request);
-    match timeout(CALL_MAX, asked).await {
+    let call = connection.client.cluster(call_context(CALL_MAX), request);
+    match timeout(CALL_MAX, call).await {
         Ok(Ok(response)) => Ok(response?),
-        Ok(Err(error)) => Err(AskError::Later(format!("{contact}: {error}"))),
-        Err(_) => Err(AskError::Later(format!("{contact} gave no answer in time"))),
+        Ok(Err(error)) => Err(ContactError::Transient(format!("{contact}: {error}"))),
+        Err(_) => Err(ContactError::Transient(format!("{contact} gave no answer in time"))),
     }
 }
 
 /// Waits until the node is a member, and then removes the record of the join.
 pub(super) async fn watch(
     data_dir: PathBuf,
-    introduction: ConnectOptions,
+    join_options: ConnectOptions,
     raft: RaftHandle,
     exit: Exit,
 ) {
     let Ok(Some(joining)) = Joining::read(&data_dir) else { return };
-    let options = ConnectOptions { cluster_id: Some(raft.node().cluster_id), ..introduction };
+    let options = ConnectOptions { cluster_id: Some(raft.node().cluster_id), ..join_options };
     match outcome(|| raft.has_joined(), failure(&joining, &options, &raft)).await {
         Ok(()) => complete(data_dir).await,
         Err(reason) => exit.report(ExitReason::JoinFailed(reason)),
@@ -354,7 +354,7 @@ async fn outcome(
 /// Queries the cluster until it reports that the join has failed, and returns the reason.
 async fn failure(joining: &Joining, options: &ConnectOptions, raft: &RaftHandle) -> String {
     let node = raft.node();
-    let mut told = false;
+    let mut logged = false;
     loop {
         match membership_status(&joining.contacts, options, node.node_id).await {
             Some(MembershipStatus::JoinFailed { reason }) => return reason,
@@ -363,7 +363,7 @@ async fn failure(joining: &Joining, options: &ConnectOptions, raft: &RaftHandle)
             }
             Some(MembershipStatus::Joining | MembershipStatus::Member) | None => {
                 let holds = raft.progress().applied_index > 0;
-                if joining.waits && holds && !std::mem::replace(&mut told, true) {
+                if joining.waits && holds && !std::mem::replace(&mut logged, true) {
                     tracing::warn!(
                         "this node holds the state and waits to be added: run 'chainfire member \
                          add {}' on the cluster",
@@ -394,8 +394,8 @@ async fn membership_status(
 ) -> Option<MembershipStatus> {
     for contact in contacts {
         let request = ClusterRequest::MembershipStatus { node_id };
-        let asked = ask(contact, options, request).await;
-        if let Ok(ClusterResponse::MembershipStatus(membership_status)) = asked {
+        let call = call_member(contact, options, request).await;
+        if let Ok(ClusterResponse::MembershipStatus(membership_status)) = call {
             return Some(membership_status);
         }
     }

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_node_makes_its_keys_once_and_goes_on_after_a_crash_in_between() {
+    fn a_single_node_creates_its_cluster_key_once_even_across_a_crash() {
         let parent = tempfile::tempdir().expect("a directory");
         let config = config(&parent.path().join("data"));
         let made = load(&config).expect("made").expect("authenticated");

@@ -22,6 +22,7 @@
 //! requests and drains those in flight, stops the actors (including consensus), and flushes the
 //! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`lifecycle`).
 
+mod bootstrap;
 mod claims;
 mod counters;
 mod discovery;
@@ -30,19 +31,18 @@ mod error;
 mod etcd_gauges;
 mod etcd_mode;
 mod faults;
-mod founding;
 mod gauges;
 mod handle;
 mod heal;
-mod home;
 mod instance;
 mod joining;
 mod keys;
-mod life;
+mod lifecycle;
 mod limits;
 mod listeners;
 mod observer;
 mod origin;
+mod own_address;
 mod process;
 mod registry;
 mod restore;

@@ -30,21 +30,21 @@ impl Origin {
     /// allow it to bootstrap.
     pub(super) async fn find(
         config: &NodeConfig,
-        introduction: &ConnectOptions,
+        join_options: &ConnectOptions,
         discovery: Option<&Discovery>,
         client_addr: SocketAddr,
         peer_addr: SocketAddr,
     ) -> Result<Self, StartError> {
-        match joining::identity(config, introduction, discovery, client_addr, peer_addr).await? {
+        match joining::identity(config, join_options, discovery, client_addr, peer_addr).await? {
             Some(identity) => Ok(Self::Given(identity)),
-            None => refuse_to_found_unasked(config).map(|()| Self::InitialMember),
+            None => check_may_bootstrap(config).map(|()| Self::InitialMember),
         }
     }
 }
 
 /// Refuses to bootstrap if the node has a cluster key and an empty directory, but no other node is
 /// configured. Such a node has more likely lost its disk.
-fn refuse_to_found_unasked(config: &NodeConfig) -> Result<(), StartError> {
+fn check_may_bootstrap(config: &NodeConfig) -> Result<(), StartError> {
     if config.learner && config.contacts().is_empty() && !is_made(&config.data_dir) {
         return Err(ConfigError::LearnerOfNothing.into());
     }

@@ -10,7 +10,7 @@ use crate::net::listener::UNKNOWN_MAX;
 
 /// The file descriptors reserved for everything except callers' connections: files, threads and
 /// other nodes.
-const OTHERS: u64 = 1_024;
+const RESERVED_DESCRIPTORS: u64 = 1_024;
 /// The number of listeners: clients, peers, HTTP, etcd's clients, and metrics.
 const LISTENERS: u64 = 5;
 
@@ -61,7 +61,9 @@ fn descriptors(config: &NodeConfig) -> u64 {
         http.connections_max,
     ];
     let unknown = LISTENERS * UNKNOWN_MAX as u64;
-    known.iter().fold(unknown + OTHERS, |sum, connections| sum.saturating_add(*connections))
+    known
+        .iter()
+        .fold(unknown + RESERVED_DESCRIPTORS, |sum, connections| sum.saturating_add(*connections))
 }
 
 #[cfg(test)]

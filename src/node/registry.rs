@@ -51,7 +51,7 @@ pub(super) async fn follow(
             };
             let registry = Arc::clone(&node_registry.borrow_and_update());
             incarnations.agree(&registry);
-            if registry.claims.get(&node_id).is_some_and(|taken| taken.nonce == claim.nonce) {
+            if registry.claims.get(&node_id).is_some_and(|accepted| accepted.nonce == claim.nonce) {
                 unapplied.clear();
             }
             peers.set_addresses(book(&mut state, &unapplied).await);

@@ -13,7 +13,7 @@
 
 use std::path::Path;
 
-use super::founding;
+use super::bootstrap;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::entropy;
@@ -91,15 +91,15 @@ pub(crate) fn new_cluster_from(
     let initial_members =
         initial_members.cloned().unwrap_or_else(|| defaults.initial_members(defaults.listen_peer));
     let incarnation = entropy::draw();
-    let identity = founding::identity(&initial_members, listed, name, incarnation);
-    let founded =
+    let identity = bootstrap::identity(&initial_members, listed, name, incarnation);
+    let initial =
         identity.ok_or_else(|| RestoreError::NotAnInitialMember { name: name.to_owned() })?;
-    let cluster_id = restored_cluster_id(founded.cluster_id, &file.digest(), revision_step);
-    let identity = Identity { cluster_id, ..founded };
+    let cluster_id = restored_cluster_id(initial.cluster_id, &file.digest(), revision_step);
+    let identity = Identity { cluster_id, ..initial };
     let nodes = initial_members.members();
     let members = MembershipConfig { voter_sets: vec![nodes.keys().copied().collect()], nodes };
     let listed = listed.then(|| initial_members.cluster_id());
-    make(file, data_dir, identity, Some(Founding { members, revision_step }), listed)
+    create_directory(file, data_dir, identity, Some(Founding { members, revision_step }), listed)
 }
 
 /// Restores the state in `file` into `data_dir` as a detached directory. `serve --join` then makes
@@ -121,7 +121,7 @@ pub(crate) fn new_member_from(
     let cluster_id = file.header().cluster_id;
     let incarnation = entropy::draw();
     let identity = Identity { cluster_id, node_id: NO_NODE, incarnation, name: name.to_owned() };
-    make(file, data_dir, identity, None, None)
+    create_directory(file, data_dir, identity, None, None)
 }
 
 /// Detaches `data_dir`, a copy of a stopped member's directory, from that member, so that `serve
@@ -142,7 +142,7 @@ pub async fn save_from_data_dir(data_dir: &Path, file: &Path) -> Result<Salvaged
     Ok(save_from_directory(data_dir, file, log, state).await?)
 }
 
-fn make(
+fn create_directory(
     file: &SnapshotFile,
     data_dir: &Path,
     identity: Identity,
@@ -156,10 +156,10 @@ fn make(
 
 /// Derives the ID of a restored cluster. Initial members with the same list, file and step have the
 /// same state and get the same ID, which no other cluster has.
-fn restored_cluster_id(founded: ClusterId, digest: &[u8; 32], revision_step: u64) -> ClusterId {
+fn restored_cluster_id(initial: ClusterId, digest: &[u8; 32], revision_step: u64) -> ClusterId {
     let mut hasher = Sha256::new();
     hasher.update(RESTORED_DOMAIN);
-    hasher.update(founded.0.to_be_bytes());
+    hasher.update(initial.0.to_be_bytes());
     hasher.update(digest);
     hasher.update(revision_step.to_be_bytes());
     ClusterId::from_hash(&hasher.finish())
@@ -170,12 +170,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restored_cluster_is_neither_the_founded_one_nor_that_of_another_snapshot() {
-        let founded = ClusterId(7);
-        let restored = restored_cluster_id(founded, &[1; 32], 5);
-        assert_ne!(restored, founded);
-        assert_ne!(restored, restored_cluster_id(founded, &[1; 32], 6));
-        assert_ne!(restored, restored_cluster_id(founded, &[2; 32], 5));
+    fn a_restored_cluster_id_depends_on_the_list_the_snapshot_and_the_step() {
+        let initial = ClusterId(7);
+        let restored = restored_cluster_id(initial, &[1; 32], 5);
+        assert_ne!(restored, initial);
+        assert_ne!(restored, restored_cluster_id(initial, &[1; 32], 6));
+        assert_ne!(restored, restored_cluster_id(initial, &[2; 32], 5));
         assert_ne!(restored, restored_cluster_id(ClusterId(8), &[1; 32], 5));
         assert_eq!(restored, ClusterId(0xdf43f54f_8956eb1b_10154fa8_f6c2562f), "never changes");
     }

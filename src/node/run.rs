@@ -31,7 +31,7 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
     let rejoins = discovery::is_automatic(&config).then(|| config.data_dir.clone());
     let is_etcd = config.etcd_mode.is_some();
     runtime.block_on(async {
-        let ended = run_to_the_end(config, &on_hangup).await;
+        let ended = run_until_exit(config, &on_hangup).await;
         let code = ended.as_ref().map_or_else(StartError::code, ExitReason::code);
         if let Some(data_dir) = rejoins.filter(|_| code == ExitReason::Removed.code()) {
             discovery::move_aside(data_dir).await;
@@ -45,7 +45,7 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
         match ended {
             Ok(reason) => {
                 if reason != ExitReason::Requested {
-                    say(&reason.to_string());
+                    print_error(&reason.to_string());
                 }
                 ExitCode::from(&reason)
             }
@@ -59,7 +59,7 @@ fn worker_threads(config: &NodeConfig) -> usize {
     config.worker_threads.map_or_else(half, NonZeroUsize::get)
 }
 
-async fn run_to_the_end(
+async fn run_until_exit(
     config: NodeConfig,
     on_hangup: &impl Fn(),
 ) -> Result<ExitReason, StartError> {
@@ -70,7 +70,7 @@ async fn run_to_the_end(
     };
     let reason = tokio::select! {
         never = announce_when_ready(&node) => match never {},
-        never = reload_when_told(&node, &mut signals.hangup, on_hangup) => match never {},
+        never = reload_on_hangup(&node, &mut signals.hangup, on_hangup) => match never {},
         reason = node.failed() => reason,
         () = signals.stop.received() => ExitReason::Requested,
     };
@@ -124,7 +124,7 @@ async fn announce_when_ready(node: &Node) -> Infallible {
 
 /// Reloads any certificates on each SIGHUP. The signal never stops a node, because an operator may
 /// send it to all services on a machine.
-async fn reload_when_told(node: &Node, hangup: &mut Signal, on_hangup: &impl Fn()) -> Infallible {
+async fn reload_on_hangup(node: &Node, hangup: &mut Signal, on_hangup: &impl Fn()) -> Infallible {
     while hangup.recv().await.is_some() {
         node.reload_certificates();
         on_hangup();
@@ -166,11 +166,11 @@ pub(super) fn notify_systemd() {
 }
 
 fn cannot_start(error: &StartError) -> ExitCode {
-    say(&error.to_string());
+    print_error(&error.to_string());
     ExitCode::from(error.code())
 }
 
-fn say(message: &str) {
+fn print_error(message: &str) {
     // Without standard error there is no way to report this.
     let _ = writeln!(std::io::stderr().lock(), "chainfire: {message}");
 }

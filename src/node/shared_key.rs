@@ -57,10 +57,10 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
     }
     let mut log_at = Instant::now() + LOG_EVERY;
     let key = loop {
-        match ask(config, &others, tls).await {
-            Answer::Key(key) => break *key,
+        match request_key(config, &others, tls).await {
+            KeyResponse::Key(key) => break *key,
             _ if has_run || path.exists() => return Ok(()),
-            Answer::Refused(address) => {
+            KeyResponse::Refused(address) => {
                 let reason = format!(
                     "{address} does not share its cluster key; if the cluster was started with a key \
                      file, give that file with --cluster-key, and otherwise give every member a peer \
@@ -68,18 +68,18 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
                 );
                 return Err(JoinError::Refused(RequestError::Refused { reason }).into());
             }
-            Answer::None(_) if own == FIRST_NODE => {
+            KeyResponse::None(_) if own == FIRST_NODE => {
                 break ClusterKey::generate_shared(&mut entropy::source());
             }
-            Answer::None(_) if others.is_empty() => return Ok(()),
-            Answer::None(errors) if Instant::now() >= log_at => {
+            KeyResponse::None(_) if others.is_empty() => return Ok(()),
+            KeyResponse::None(errors) if Instant::now() >= log_at => {
                 log_at = Instant::now() + LOG_EVERY;
                 tracing::warn!(
                     error = errors.join("; "),
                     "waiting for the other members of --initial-cluster"
                 );
             }
-            Answer::None(_) => {}
+            KeyResponse::None(_) => {}
         }
         sleep(PAUSE).await;
     };
@@ -115,7 +115,7 @@ fn members(config: &NodeConfig) -> Result<(NodeId, Vec<String>), StartError> {
     Ok((own, members.into_values().chain(config.join.iter().cloned()).collect()))
 }
 
-enum Answer {
+enum KeyResponse {
     Key(Box<ClusterKey>),
     /// The member at this address refused, and no other member provided a key.
     Refused(String),
@@ -123,25 +123,29 @@ enum Answer {
     None(Vec<String>),
 }
 
-async fn ask(config: &NodeConfig, members: &[String], tls: Option<&TlsClient>) -> Answer {
+async fn request_key(
+    config: &NodeConfig,
+    members: &[String],
+    tls: Option<&TlsClient>,
+) -> KeyResponse {
     let trusts_network = config.etcd_mode.as_ref().is_some_and(|mode| mode.trusts_network);
-    let mut asked = FuturesUnordered::new();
+    let mut requests = FuturesUnordered::new();
     for address in members {
-        asked.push(async move {
+        requests.push(async move {
             let is_plain = trusts_network && tls.is_none_or(|tls| tls.allows_plain(address));
-            if is_plain && let Ok(answer) = fetch(address, None).await {
-                return (address, Ok(answer));
+            if is_plain && let Ok(response) = fetch(address, None).await {
+                return (address, Ok(response));
             }
             (address, fetch(address, tls).await)
         });
     }
     let (mut refused, mut errors) = (None, Vec::new());
-    while let Some((address, answer)) = asked.next().await {
-        match answer {
-            Ok(Some(key)) => return Answer::Key(Box::new(key)),
+    while let Some((address, response)) = requests.next().await {
+        match response {
+            Ok(Some(key)) => return KeyResponse::Key(Box::new(key)),
             Ok(None) => refused = Some(address.clone()),
             Err(error) => errors.push(error.to_string()),
         }
     }
-    refused.map_or(Answer::None(errors), Answer::Refused)
+    refused.map_or(KeyResponse::None(errors), KeyResponse::Refused)
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::bootstrap;
 use super::claims;
 use super::error::StartError;
-use super::founding;
 use super::limits::{log_options, state_options};
 use super::observer::Observer;
 use super::origin::Origin;
@@ -80,12 +80,12 @@ fn open_directory(
         }
         Origin::InitialMember => {
             let listed = config.initial_cluster.is_some();
-            let founder =
-                founding::identity(initial_members, listed, &config.name, entropy::draw())
+            let initial_member =
+                bootstrap::identity(initial_members, listed, &config.name, entropy::draw())
                     .ok_or_else(|| StartError::NotAnInitialMember { name: config.name.clone() })?;
             match config.etcd_mode {
-                Some(_) => DataDir::create_among_others(&config.data_dir, || founder)?,
-                None => DataDir::create_or_open(&config.data_dir, || founder)?,
+                Some(_) => DataDir::create_among_others(&config.data_dir, || initial_member)?,
+                None => DataDir::create_or_open(&config.data_dir, || initial_member)?,
             }
         }
     };

@@ -52,7 +52,7 @@ impl Archiver {
             } else {
                 self.follow(archive, &mut due).await
             };
-            self.settle(|it| &mut it.log_error, outcome).await;
+            self.record_outcome(|it| &mut it.log_error, outcome).await;
         }
     }
 
@@ -77,13 +77,13 @@ impl Archiver {
         let (applied, purged, known) =
             (self.applied_index(), self.raft.purged_index().unwrap_or(0), self.tail());
         let from = known.map_or(purged, |tail| tail.last.max(purged));
-        let mut found = archive.catalog_from(from, false).await?;
-        if found.logs.is_empty() {
-            found = archive.catalog_from(from, true).await?;
+        let mut catalog = archive.catalog_from(from, false).await?;
+        if catalog.logs.is_empty() {
+            catalog = archive.catalog_from(from, true).await?;
         }
         let progress = &mut self.record().progress.lock();
-        found.logs.iter().for_each(|(log, bytes)| progress.add(*log, *bytes));
-        let (end, last) = match (found.logs.last(), found.snapshots.last()) {
+        catalog.logs.iter().for_each(|(log, bytes)| progress.add(*log, *bytes));
+        let (end, last) = match (catalog.logs.last(), catalog.snapshots.last()) {
             (Some((log, _)), _) => (Some(Name::Log(*log)), log.last),
             (None, Some(point)) => {
                 progress.add(after(*point), 0);
@@ -108,7 +108,7 @@ impl Archiver {
                 sleep(TICK).await;
             }
             if !batch.has_write {
-                self.settle(|it| &mut it.log_error, Ok(())).await;
+                self.record_outcome(|it| &mut it.log_error, Ok(())).await;
             }
         }
         Ok(())

@@ -160,7 +160,7 @@ impl Archiver {
                     _ = registry.wait_for(|it| it.store_id != Some(archive.store)) => {}
                 }
             }
-            Err(error) => self.settle(|it| &mut it.log_error, Err(error)).await,
+            Err(error) => self.record_outcome(|it| &mut it.log_error, Err(error)).await,
         }
         ArchiveMessage::Open
     }
@@ -195,7 +195,7 @@ impl Archiver {
     }
 
     /// Records the outcome of an attempt, and pauses after a failure.
-    async fn settle(
+    async fn record_outcome(
         &self,
         slot: fn(&mut Progress) -> &mut Option<String>,
         outcome: Result<(), Failure>,

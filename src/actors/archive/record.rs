@@ -41,9 +41,11 @@ pub(in crate::actors) struct Progress {
 impl Timeline {
     pub(super) fn push(&mut self, mark: Mark) {
         if self.marks.len() == MARKS_MAX {
-            let mut places = 0..;
+            let mut positions = 0..;
             self.marks.retain(|_| {
-                places.next().is_some_and(|place| place % 2 == 0 || place >= MARKS_MAX / 2)
+                positions
+                    .next()
+                    .is_some_and(|position| position % 2 == 0 || position >= MARKS_MAX / 2)
             });
             self.thinned = MARKS_MAX / 4;
         }
@@ -117,7 +119,7 @@ mod tests {
     use crate::types::StateHash;
 
     #[test]
-    fn a_day_of_writes_stays_bounded_and_only_exact_times_are_answered() {
+    fn the_timeline_is_bounded_and_resolves_only_unthinned_times() {
         let (mut timeline, marks) = (Timeline::default(), 864_000);
         for index in 1..=marks {
             timeline.push(Mark {

@@ -42,7 +42,7 @@ impl Archiver {
                     Instant::now() + Duration::from_secs(self.at_most_retention(interval)),
                     uploads,
                 );
-                self.settle(|it| &mut it.snapshot_error, outcome).await;
+                self.record_outcome(|it| &mut it.snapshot_error, outcome).await;
                 sleep(LISTING_PAUSE).await;
             }
         }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::keyring::Keyring;
-use super::uses::{self, Uses};
+use super::uses::{self, KeyUsage};
 use super::view::{AccessWatch, AuthView};
 use super::{bootstrap, reseal};
 use crate::actors::exit::{Exit, ExitReason};
@@ -51,7 +51,7 @@ pub struct AuthArgs {
     /// Publishes the view.
     pub(super) publish: watch::Sender<Arc<AuthView>>,
     /// The access keys that were used recently.
-    pub(super) uses: Arc<Uses>,
+    pub(super) uses: Arc<KeyUsage>,
 }
 
 /// The state of the auth actor.
@@ -133,7 +133,7 @@ fn reload(args: &AuthArgs) {
     args.publish.send_replace(Arc::new(AuthView::new(tables)));
     if let Some(keyring) = &args.keyring {
         keyring.cache().forget(&keyring.in_force());
-        if is_of_another_cluster(keyring, &args.access.borrow()) {
+        if has_foreign_cluster_key(keyring, &args.access.borrow()) {
             args.exit.report(ExitReason::OtherClusterKey);
         }
     }
@@ -151,6 +151,6 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
 
 /// Returns whether the cluster key decrypts none of the secrets in the state, so that the node
 /// could authenticate nobody.
-fn is_of_another_cluster(keyring: &Keyring, tables: &AccessTables) -> bool {
-    keyring.opens_no_key(tables) && !keyring.may_replace_key(tables)
+fn has_foreign_cluster_key(keyring: &Keyring, tables: &AccessTables) -> bool {
+    keyring.unseals_no_key(tables) && !keyring.may_replace_key(tables)
 }

@@ -46,15 +46,15 @@ fn next_step(keyring: &Keyring, tables: &AccessTables) -> Option<(AccessOperatio
     if !tables.is_bootstrapped() {
         return Some((AccessOperation::Bootstrap(key()), "created the root user"));
     }
-    if !(keyring.opens_no_key(tables)
+    if !(keyring.unseals_no_key(tables)
         && keyring.may_replace_key(tables)
         && tables.users.contains_key(ROOT))
     {
         return None;
     }
-    let lasting = || tables.keys_of(ROOT).filter(|key| !key.limits.is_temporary);
-    Some(match lasting().min_by_key(|key| key.active) {
-        Some(old) if lasting().count() >= KEYS_PER_USER_MAX => (
+    let permanent = || tables.keys_of(ROOT).filter(|key| !key.limits.is_temporary);
+    Some(match permanent().min_by_key(|key| key.active) {
+        Some(old) if permanent().count() >= KEYS_PER_USER_MAX => (
             AccessOperation::RemoveKey { id: old.id.clone() },
             "removed an unusable access key of root",
         ),

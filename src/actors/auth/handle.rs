@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::actor::{AuthArgs, AuthMessage};
 use super::denial::Denial;
 use super::keyring::Keyring;
-use super::uses::Uses;
+use super::uses::KeyUsage;
 use super::view::{AccessWatch, AuthView};
 use crate::access::{Action, only_reads};
 use crate::actors::exit::Exit;
@@ -41,7 +41,7 @@ pub struct AuthHandle {
     view: watch::Receiver<Arc<AuthView>>,
     publish: watch::Sender<Arc<AuthView>>,
     keyring: Option<Arc<Keyring>>,
-    uses: Arc<Uses>,
+    uses: Arc<KeyUsage>,
 }
 
 impl AuthHandle {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_door_decides_by_key_user_and_roles() {
+    fn authorization_depends_on_the_access_key_user_and_roles() {
         let handle = AuthHandle::new(None);
         handle.publish.send_replace(Arc::new(AuthView::new(Arc::new(tables()))));
         let named = |name: &str| Principal(name.to_owned());
@@ -257,7 +257,7 @@ mod tests {
         let node = Principal::joining_node();
         let [remove, force] =
             [false, true].map(|force| ClusterRequest::Remove { node: "1".to_owned(), force });
-        let (denied, gone) = (Err("not_permitted"), Err("key_not_in_force"));
+        let (denied, inactive) = (Err("not_permitted"), Err("key_not_in_force"));
         for (principal, key, action, decided) in [
             (&named(ROOT), Some("R"), range(&outside), Ok(3)),
             (&named(ROOT), Some("R"), Action::Snapshot, Ok(3)),
@@ -266,8 +266,8 @@ mod tests {
             (&named("ann"), Some("A"), Action::Status, Ok(3)),
             (&named("ann"), Some("A"), Action::Snapshot, denied),
             (&named("ann"), Some("A"), membership_status, denied),
-            (&named("ann"), Some("R"), range(&inside), gone),
-            (&named("ann"), Some("unknown"), Action::Status, gone),
+            (&named("ann"), Some("R"), range(&inside), inactive),
+            (&named("ann"), Some("unknown"), Action::Status, inactive),
             (&named("bob"), None, range(&inside), denied),
             (&node, Some("@node"), membership_status, Ok(3)),
             (&node, Some("@node"), Action::Cluster(&remove), Ok(3)),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_for_reading_some_keys_does_nothing_else_also_for_root() {
+    fn a_read_only_access_key_is_restricted_even_for_root() {
         let handle = AuthHandle::new(None);
         let mut key = AccessKey::clone(&tables().keys["R"]);
         key.limits.only_reads = Some(KeyRange::prefix("a/"));
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_decided_again_by_what_it_is_about_to_read() {
+    fn a_read_is_reauthorized_against_the_newest_access_rules() {
         let handle = AuthHandle::new(None);
         let before = Arc::new(tables());
         handle.publish.send_replace(Arc::new(AuthView::new(before.clone())));

@@ -33,7 +33,7 @@ use crate::types::access::{AccessOperation, KeyLimits, Password, Resealed};
 use crate::types::{AccessKey, AccessTables, Principal};
 
 /// The maximum number of secrets of each kind that one command reseals.
-const RESEALED_MAX: usize = 256;
+const RESEAL_BATCH_MAX: usize = 256;
 
 /// The version of a secret that was never replaced. An access key ID keeps one secret for its whole
 /// life.
@@ -133,16 +133,16 @@ impl Keyring {
 
     fn check_password(&self, view: &AuthView, user: &str, given: &str) -> Option<Shown> {
         let known = view.password(user);
-        let kept = known.and_then(|password| self.open_password(password));
-        let is_same = match kept {
-            Some(kept) if password::is_bcrypt(kept.expose()) => {
-                password::matches_bcrypt(given, &kept)
+        let stored = known.and_then(|password| self.open_password(password));
+        let is_same = match stored {
+            Some(stored) if password::is_bcrypt(stored.expose()) => {
+                password::matches_bcrypt(given, &stored)
             }
-            kept => {
+            stored => {
                 // An unknown user takes as long as a known one.
-                let salt = kept.as_ref().and_then(password::salt_of).unwrap_or([0; SALT_BYTES]);
+                let salt = stored.as_ref().and_then(password::salt_of).unwrap_or([0; SALT_BYTES]);
                 let hashed = password::hash(given, salt);
-                self.token_keys[0].is_same(kept?.expose(), hashed.expose())
+                self.token_keys[0].is_same(stored?.expose(), hashed.expose())
             }
         };
         let shown = Shown::Password { user: user.to_owned(), version: known?.version };
@@ -224,7 +224,7 @@ impl Keyring {
     }
 
     /// Returns whether access keys exist and the cluster key unseals none of them.
-    pub(super) fn opens_no_key(&self, tables: &AccessTables) -> bool {
+    pub(super) fn unseals_no_key(&self, tables: &AccessTables) -> bool {
         !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
     }
 
@@ -266,12 +266,12 @@ impl Keyring {
         };
         let keys = tables.keys.values();
         let keys = keys.filter_map(|key| reseal(&key.id, &key.id, key.version, &key.sealed_secret));
-        let keys: Vec<_> = keys.take(RESEALED_MAX).collect();
+        let keys: Vec<_> = keys.take(RESEAL_BATCH_MAX).collect();
         let passwords = tables.passwords.values().filter_map(|password| {
             let Password { user, version, sealed_hash } = &**password;
             reseal(user, &password_id(user), *version, sealed_hash)
         });
-        let passwords: Vec<_> = passwords.take(RESEALED_MAX).collect();
+        let passwords: Vec<_> = passwords.take(RESEAL_BATCH_MAX).collect();
         let is_any = !keys.is_empty() || !passwords.is_empty();
         is_any.then_some(AccessOperation::Reseal { keys, passwords })
     }
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_key_is_found_with_its_secret_and_opens_under_no_other_cluster_key() {
+    fn an_access_key_unseals_only_under_its_own_cluster_key() {
         let (other, _) = ring(AccessTables::default());
         let credentials = Credentials::generate("c", &mut entropy::source());
         let user = User { name: "ann".into(), roles: Default::default(), active: true };
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_needs_the_right_password_and_ends_with_it() {
+    fn a_token_needs_the_right_password_and_is_revoked_when_it_changes() {
         let cluster = ClusterKey::generate("c", &mut entropy::source());
         let (publish, views) = watch::channel(Arc::default());
         let ring = Arc::new(Keyring::new(cluster, views, &mut entropy::source()));
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_under_the_previous_key_is_sealed_anew_until_nothing_is() {
+    fn secrets_under_the_previous_master_key_are_resealed_once() {
         let old = ClusterKey::generate("c", &mut entropy::source());
         let credentials = Credentials::generate("c", &mut entropy::source());
         let ring_of = |cluster: &ClusterKey| {
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_stands_for_its_user_while_that_is_active() {
+    fn a_certificate_identifies_its_user_while_the_user_is_active() {
         let user = |active| User { name: "ann".into(), roles: Default::default(), active };
         let with = |user| ring(AccessTables::default().edited(1, &[AccessEdit::SetUser(user)])).0;
         let ann = with(user(true)).certified("ann").expect("an active user");
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_nodes_that_join_is_neither_the_peers_nor_a_users() {
+    fn joining_nodes_have_their_own_access_key() {
         let (ring, cluster) = ring(AccessTables::default());
         let found = ring.in_force().find(NODE_KEY_ID).expect("always in force");
         assert_eq!(found.principal, Principal::joining_node());

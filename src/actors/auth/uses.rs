@@ -19,7 +19,7 @@ use crate::clock;
 use crate::types::{AccessOperation, Operation};
 
 /// How long uses are collected, so that many access keys share one command.
-const GATHER: Duration = Duration::from_secs(10);
+const COLLECT_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 /// The maximum number of access keys in one command.
@@ -27,12 +27,12 @@ const KEYS_MAX: usize = 1_000;
 
 /// The access keys whose use today has not been replicated yet.
 #[derive(Default)]
-pub(super) struct Uses {
+pub(super) struct KeyUsage {
     keys: Mutex<BTreeSet<String>>,
-    noted: Notify,
+    collected: Notify,
 }
 
-impl Uses {
+impl KeyUsage {
     /// Collects the credential of an authorized request, if it is an access key.
     pub(super) fn note(&self, view: &AuthView, id: &str) {
         if view.tables().keys.get(id).is_none_or(|key| key.used_day >= today()) {
@@ -40,7 +40,7 @@ impl Uses {
         }
         let mut keys = self.keys.lock();
         if keys.len() < KEYS_MAX && keys.insert(id.to_owned()) {
-            self.noted.notify_one();
+            self.collected.notify_one();
         }
     }
 
@@ -57,10 +57,10 @@ pub(super) fn today() -> u32 {
 }
 
 /// Proposes the collected uses for as long as the node runs.
-pub(super) async fn run(uses: Arc<Uses>, raft: RaftHandle) {
+pub(super) async fn run(uses: Arc<KeyUsage>, raft: RaftHandle) {
     loop {
-        uses.noted.notified().await;
-        sleep(GATHER).await;
+        uses.collected.notified().await;
+        sleep(COLLECT_INTERVAL).await;
         let Some(operation) = uses.take() else { continue };
         let deadline = Instant::now() + PROPOSAL_MAX;
         if let Err(error) = raft.propose_internal(Operation::Access(operation), deadline).await {
@@ -75,7 +75,7 @@ mod tests {
     use crate::types::{AccessEdit, AccessKey, AccessTables};
 
     #[test]
-    fn the_first_use_of_a_day_is_noted_once() {
+    fn the_first_use_of_a_day_is_recorded_once() {
         let key = |id: &str, used_day| AccessKey {
             id: id.to_owned(),
             user: "ann".to_owned(),
@@ -88,11 +88,11 @@ mod tests {
         let edits =
             [("OLD", today() - 1), ("NEW", today())].map(|it| AccessEdit::SetKey(key(it.0, it.1)));
         let view = AuthView::new(Arc::new(AccessTables::default().edited(1, &edits)));
-        let uses = Uses::default();
+        let uses = KeyUsage::default();
         for id in ["OLD", "OLD", "NEW", "@peer"] {
             uses.note(&view, id);
         }
-        let noted = AccessOperation::NoteUse { day: today(), keys: vec!["OLD".to_owned()] };
-        assert_eq!((uses.take(), uses.take()), (Some(noted), None));
+        let collected = AccessOperation::NoteUse { day: today(), keys: vec!["OLD".to_owned()] };
+        assert_eq!((uses.take(), uses.take()), (Some(collected), None));
     }
 }

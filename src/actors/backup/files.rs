@@ -32,7 +32,7 @@ const SEALED_SUFFIX: &str = ".sealed";
 const FINISHED: &[&str] = &[SUFFIX, SEALED_SUFFIX];
 const UNFINISHED: &str = ".unfinished";
 /// The size of the copy buffers.
-const PART_BYTES: usize = 1_024 * 1_024;
+const BUFFER_BYTES: usize = 1_024 * 1_024;
 /// A snapshot's header and digest alone are longer.
 const BACKUP_BYTES_MIN: u64 = 64;
 
@@ -85,7 +85,7 @@ impl Files {
     ///
     /// # Errors
     /// Fails if the directory cannot be listed or written.
-    pub(super) fn survey(&self, store: Option<&Store>) -> Result<Listing, String> {
+    pub(super) fn check_and_list(&self, store: Option<&Store>) -> Result<Listing, String> {
         check_directory(&self.directory)?;
         self.backups(store).map_err(|error| format!("{}: {error}", self.directory.display()))
     }
@@ -123,7 +123,7 @@ impl Files {
         } else if metadata.len() < BACKUP_BYTES_MIN {
             return Ok(Lineage::Empty);
         }
-        let input = BufReader::with_capacity(PART_BYTES, File::open(path)?);
+        let input = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
         let found = match self.key.as_ref().filter(|_| is_sealed(input.get_ref())) {
             Some(key) => read_node_registry(key.read_sealed(input)?, store.cluster_id)?,
             None => read_node_registry(input, store.cluster_id)?,
@@ -232,8 +232,8 @@ impl Files {
 
     fn write(&self, snapshot: &mut dyn Read, path: &Path) -> io::Result<()> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        let mut from = BufReader::with_capacity(PART_BYTES, snapshot);
-        let mut to = BufWriter::with_capacity(PART_BYTES, file);
+        let mut from = BufReader::with_capacity(BUFFER_BYTES, snapshot);
+        let mut to = BufWriter::with_capacity(BUFFER_BYTES, file);
         match self.seal() {
             Some(key) => key.seal_file(from, &mut to, entropy::draw())?,
             None => drop(io::copy(&mut from, &mut to)?),
@@ -242,7 +242,7 @@ impl Files {
     }
 
     fn verify(&self, path: &Path) -> Result<(), Box<dyn Error>> {
-        let from = BufReader::with_capacity(PART_BYTES, File::open(path)?);
+        let from = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
         let from: Box<dyn Read> = match self.seal() {
             Some(key) => Box::new(key.read_sealed(from)?),
             None => Box::new(from),

@@ -67,7 +67,7 @@ pub(super) struct Backup {
 
 impl Backup {
     /// Returns when the backup was started, unless its date is in the future.
-    pub(super) fn begun(&self, now: Duration) -> Option<Duration> {
+    pub(super) fn started_at(&self, now: Duration) -> Option<Duration> {
         (self.date <= now.saturating_add(FUTURE_SLACK)).then_some(self.date)
     }
 
@@ -87,13 +87,13 @@ impl Backup {
 /// Returns the backup of the store's latest state.
 pub(super) fn last(backups: &[Backup], now: Duration) -> Option<&Backup> {
     let ancestors = backups.iter().filter(|it| it.index().is_some());
-    ancestors.max_by_key(|it| (it.index(), it.begun(now)))
+    ancestors.max_by_key(|it| (it.index(), it.started_at(now)))
 }
 
 /// Returns the backups to delete so that `keep` remain, apart from the protected ones.
 pub(super) fn expired(backups: &[Backup], keep: usize, now: Duration) -> Vec<&Backup> {
     let mut own: Vec<_> = backups.iter().filter(|it| !it.is_protected()).collect();
-    own.sort_by_key(|it| (it.index(), it.begun(now)));
+    own.sort_by_key(|it| (it.index(), it.started_at(now)));
     own.truncate(own.len().saturating_sub(keep));
     own
 }
@@ -147,6 +147,6 @@ mod tests {
             assert_eq!(names, ["empty", "before", "copy"]);
         }
         assert_eq!(last(&backups[3..], at(1_000)), None);
-        assert_eq!(backups[1].begun(at(100)), None);
+        assert_eq!(backups[1].started_at(at(100)), None);
     }
 }

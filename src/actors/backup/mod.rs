@@ -49,7 +49,7 @@ use crate::types::member_health::ForeignBackups;
 /// clock, which may jump.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The timeout of one readiness check.
-const READY_TRY_MAX: Duration = Duration::from_secs(2);
+const READY_CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// The messages of the backup actor. They all come from its own tasks.
 pub enum BackupMessage {
@@ -161,8 +161,8 @@ impl Backups {
         // After a start, the command may still have to accept the newest backup.
         let mut resumes = pause.is_zero() && waiting.is_none() && self.config.command.is_some();
         // Even if the new file disappears, the next backup does not follow immediately.
-        let rest = if waiting.is_some() { every.min(PAUSE_MAX) } else { Duration::ZERO };
-        let earliest = Instant::now() + rest;
+        let gap_min = if waiting.is_some() { every.min(PAUSE_MAX) } else { Duration::ZERO };
+        let earliest = Instant::now() + gap_min;
         sleep(pause).await;
         loop {
             let store = self.store().await;
@@ -176,7 +176,7 @@ impl Backups {
                 waiting = self.on_disk(Files::pending).await;
             }
             if let Some(path) = waiting.take() {
-                match self.hand_on(&path).await {
+                match self.run_command(&path).await {
                     Ok(()) => self.update(|record| record.attempt_error = None),
                     Err(error) => {
                         self.failed("a backup was not handed on", error);
@@ -185,7 +185,7 @@ impl Backups {
                 }
             }
             let now = wall();
-            let last = lineage::last(&backups, now).and_then(|last| last.begun(now));
+            let last = lineage::last(&backups, now).and_then(|last| last.started_at(now));
             let due = last.filter(|_| !is_partial).map_or(now, |last| last.saturating_add(every));
             let left = due.saturating_sub(now).max(earliest - Instant::now());
             if !left.is_zero() {
@@ -202,7 +202,7 @@ impl Backups {
     /// would contain it.
     async fn store(&self) -> Option<Store> {
         let NodeHandles { raft, members, .. } = &self.handles;
-        self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.ok()?;
+        self.handles.check_ready(Instant::now() + READY_CHECK_MAX).await.ok()?;
         let (node, registry) = (raft.node(), StoreRegistry::clone(&members.node_registry()));
         let (cluster_id, applied_index) = (node.cluster_id, raft.progress().applied_index);
         let is_registered = registry.incarnations.contains_key(&node.node_id);
@@ -212,13 +212,13 @@ impl Backups {
     /// Checks the directory and the command. Returns the backups, unless the directory cannot be used.
     async fn inspect(&self, store: Option<Store>) -> Option<Listing> {
         let command = self.config.command.clone();
-        let look = move |files: &Files| {
-            (files.survey(store.as_ref()), command.as_deref().map_or(Ok(()), check_command))
+        let check = move |files: &Files| {
+            (files.check_and_list(store.as_ref()), command.as_deref().map_or(Ok(()), check_command))
         };
-        let (listing, command) = self.on_disk(look).await;
+        let (listing, command) = self.on_disk(check).await;
         let error = listing.as_ref().err().cloned().or(command.err());
         let (backups, now) = (listing.as_ref().map_or(&[][..], |it| &it.backups), wall());
-        let last = lineage::last(backups, now).and_then(|last| last.begun(now));
+        let last = lineage::last(backups, now).and_then(|last| last.started_at(now));
         let names = backups.iter().filter(|it| it.is_protected()).map(|it| it.name.clone());
         let directory = self.config.directory.as_deref().unwrap_or(Path::new(""));
         let foreign = ForeignBackups::new(directory, names);
@@ -276,7 +276,7 @@ impl Backups {
     }
 
     /// Runs the command that copies a backup elsewhere. Its timeout is the backup interval.
-    async fn hand_on(&self, path: &Path) -> Result<(), String> {
+    async fn run_command(&self, path: &Path) -> Result<(), String> {
         let Some(command) = &self.config.command else { return Ok(()) };
         let mut process = Command::new(command);
         process.arg(path).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);

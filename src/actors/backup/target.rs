@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_take_a_backup_is_named_with_the_cause() {
+    fn an_unusable_directory_or_command_is_reported_with_its_cause() {
         let directory = tempfile::tempdir().unwrap();
         let (directory, file) = (directory.path(), directory.path().join("file"));
         fs::write(&file, "").unwrap();

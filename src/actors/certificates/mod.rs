@@ -16,12 +16,12 @@ use crate::telemetry::NodeMetrics;
 use crate::types::member_health::CertificateHealth;
 
 /// The pause between two checks of the files.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The messages of the certificates actor. None has a reply.
 pub enum CertificatesMessage {
     /// Reloads the files that have changed. Sent by the actor's timer.
-    Look,
+    Tick,
     /// Reloads all files, even those that seem unchanged.
     Reload(Slot),
     /// The reload has finished. Sent by the actor's own task.
@@ -66,10 +66,10 @@ impl Actor for CertificatesActor {
         let myself = Myself::new(myself, tasks);
         for listener in &listeners {
             metrics.tls_followed(listener.listener);
-            listener.tell_end(&metrics);
+            listener.report_expiry(&metrics);
         }
         if !listeners.is_empty() {
-            myself.every("timer", LOOK_EVERY, || CertificatesMessage::Look);
+            myself.every("timer", POLL_INTERVAL, || CertificatesMessage::Tick);
         }
         Ok(CertificatesState { listeners, is_reload_due: false, metrics, myself })
     }
@@ -81,7 +81,7 @@ impl Actor for CertificatesActor {
         state: &mut CertificatesState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            CertificatesMessage::Look => state.read(),
+            CertificatesMessage::Tick => state.read(),
             CertificatesMessage::Reload(_slot) => state.is_reload_due = true,
             CertificatesMessage::Read(listeners) => state.listeners = listeners,
             #[cfg(test)]
@@ -101,9 +101,11 @@ impl CertificatesState {
             return;
         }
         let (mut listeners, metrics) = (std::mem::take(&mut self.listeners), self.metrics.clone());
-        let asked = std::mem::take(&mut self.is_reload_due);
+        let is_forced = std::mem::take(&mut self.is_reload_due);
         let read = blocking(move || {
-            listeners.iter_mut().for_each(|listener| listener.look(asked, &metrics));
+            listeners
+                .iter_mut()
+                .for_each(|listener| listener.reload_if_changed(is_forced, &metrics));
             CertificatesMessage::Read(listeners)
         });
         self.myself.run("reload", read);
@@ -151,10 +153,10 @@ impl TlsListener {
         Some(CertificateHealth { listener, not_after_seconds: self.server.not_after()? })
     }
 
-    fn look(&mut self, asked: bool, metrics: &NodeMetrics) {
+    fn reload_if_changed(&mut self, is_forced: bool, metrics: &NodeMetrics) {
         // Taken before the files are read, so that the next check notices a change during the read.
         let stamp = self.server.stamp();
-        if !asked && stamp == self.stamp {
+        if !is_forced && stamp == self.stamp {
             return;
         }
         self.stamp = stamp;
@@ -163,7 +165,7 @@ impl TlsListener {
             Ok(()) => {
                 tracing::info!(listener, "reloaded the certificate");
                 metrics.tls_reloaded(listener, "ok");
-                self.tell_end(metrics);
+                self.report_expiry(metrics);
             }
             Err(error) => {
                 tracing::error!(listener, %error, "certificate reload failed; keeping the previous one");
@@ -178,7 +180,7 @@ impl TlsListener {
     }
 
     /// Records when the certificate expires, and warns if it already has.
-    fn tell_end(&self, metrics: &NodeMetrics) {
+    fn report_expiry(&self, metrics: &NodeMetrics) {
         let Some(not_after) = self.server.not_after() else { return };
         metrics.tls_certificate(self.listener, not_after);
         if not_after < clock::wall().as_secs() {

@@ -22,20 +22,20 @@ use super::watch::WatchHub;
 use crate::config::HistoryConfig;
 use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
-use plan::{Situation, Timeline, target};
-use readers::Readers;
+use plan::{CompactionInput, Timeline, target};
+use readers::ReaderPin;
 
 /// How often the actor checks the disk space.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the actor compacts while there is enough space.
-const COMPACT_EVERY: Duration = Duration::from_secs(5);
+const COMPACT_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 
 /// The messages of the compaction actor. None has a reply.
 pub enum CompactionMessage {
     /// Checks whether a compaction is due. Sent by the actor's timer.
-    Look,
+    Tick,
     /// A compaction proposal has finished. Sent by the actor's own task.
     Compacted,
     /// Panics, to test supervision.
@@ -59,7 +59,7 @@ pub struct CompactionArgs {
 pub struct CompactionState {
     args: CompactionArgs,
     timeline: Timeline,
-    readers: Readers,
+    readers: ReaderPin,
     myself: Myself<CompactionMessage>,
     is_compacting: bool,
     due: Instant,
@@ -79,9 +79,9 @@ impl Actor for CompactionActor {
         args: CompactionArgs,
     ) -> Result<CompactionState, ActorProcessingErr> {
         let myself = Myself::new(myself, args.tasks.clone());
-        myself.every("timer", LOOK_EVERY, || CompactionMessage::Look);
+        myself.every("timer", TICK_INTERVAL, || CompactionMessage::Tick);
         Ok(CompactionState {
-            readers: Readers::new(&args.raft),
+            readers: ReaderPin::new(&args.raft),
             args,
             timeline: Timeline::default(),
             myself,
@@ -97,7 +97,7 @@ impl Actor for CompactionActor {
         state: &mut CompactionState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            CompactionMessage::Look => on_look(state),
+            CompactionMessage::Tick => on_tick(state),
             CompactionMessage::Compacted => state.is_compacting = false,
             #[cfg(test)]
             CompactionMessage::Panic => panic!("asked to fail"),
@@ -106,10 +106,10 @@ impl Actor for CompactionActor {
     }
 }
 
-fn on_look(state: &mut CompactionState) {
+fn on_tick(state: &mut CompactionState) {
     let CompactionArgs { raft, hub, config, .. } = &state.args;
     let for_space = raft.revision_to_compact_for_space();
-    state.readers.look(raft, hub, for_space.is_some());
+    state.readers.update(raft, hub, for_space.is_some());
     if !config.compact {
         return;
     }
@@ -137,15 +137,15 @@ fn by_settings(state: &mut CompactionState) -> Option<u64> {
     if Instant::now() < state.due {
         return None;
     }
-    state.due = Instant::now() + COMPACT_EVERY;
+    state.due = Instant::now() + COMPACT_INTERVAL;
     let (now_ms, revision) = (raft.replicated_time_ms(), raft.applied_revision());
     state.timeline.note(now_ms, revision, config.keep_s.saturating_mul(1_000));
     let compact_revision = raft.compact_revision();
-    let unwatched = Situation { now_ms, revision, compact_revision, watched_from: None };
+    let unwatched = CompactionInput { now_ms, revision, compact_revision, watched_from: None };
     // Try without the watches first. There is usually nothing to compact, and `behind` has to visit
     // every watch.
     target(config, &state.timeline, unwatched).filter(|_| raft.leads())?;
-    target(config, &state.timeline, Situation { watched_from: hub.behind(), ..unwatched })
+    target(config, &state.timeline, CompactionInput { watched_from: hub.behind(), ..unwatched })
 }
 
 async fn compact(raft: &RaftHandle, revision: u64) -> Result<(), RequestError> {

@@ -9,7 +9,7 @@ const SAMPLES_MAX: usize = 256;
 /// The number of samples per retention period.
 const SAMPLES_PER_KEEP: u64 = 64;
 /// A lagging watch delays compaction for at most this many retention periods.
-const WATCH_PATIENCE: u64 = 2;
+const WATCH_DELAY_FACTOR: u64 = 2;
 
 /// Coarse samples of the time and the store's revision, in ascending order.
 #[derive(Debug, Default)]
@@ -20,8 +20,8 @@ pub(super) struct Timeline {
 impl Timeline {
     /// Records that the store is at `revision` at the replicated time `now_ms`.
     pub(super) fn note(&mut self, now_ms: u64, revision: u64, keep_ms: u64) {
-        let distance_ms = keep_ms / SAMPLES_PER_KEEP;
-        if self.samples.back().is_none_or(|(last_ms, _)| last_ms + distance_ms < now_ms) {
+        let interval_ms = keep_ms / SAMPLES_PER_KEEP;
+        if self.samples.back().is_none_or(|(last_ms, _)| last_ms + interval_ms < now_ms) {
             self.samples.push_back((now_ms, revision));
         }
         if self.samples.len() > SAMPLES_MAX {
@@ -39,7 +39,7 @@ impl Timeline {
 
 /// The inputs of the decision.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Situation {
+pub(super) struct CompactionInput {
     pub(super) now_ms: u64,
     pub(super) revision: u64,
     pub(super) compact_revision: u64,
@@ -51,15 +51,15 @@ pub(super) struct Situation {
 pub(super) fn target(
     config: &HistoryConfig,
     timeline: &Timeline,
-    situation: Situation,
+    input: CompactionInput,
 ) -> Option<u64> {
-    let Situation { now_ms, revision, compact_revision, watched_from } = situation;
+    let CompactionInput { now_ms, revision, compact_revision, watched_from } = input;
     let by_count = revision.saturating_sub(config.keep_revisions);
     let keep_ms = config.keep_s.saturating_mul(1_000);
     let by_time = timeline.before(now_ms, keep_ms);
-    let patience_ms = keep_ms.saturating_mul(WATCH_PATIENCE);
+    let watch_delay_ms = keep_ms.saturating_mul(WATCH_DELAY_FACTOR);
     let by_watches =
-        watched_from.map_or(u64::MAX, |from| from.max(timeline.before(now_ms, patience_ms)));
+        watched_from.map_or(u64::MAX, |from| from.max(timeline.before(now_ms, watch_delay_ms)));
     let target = by_count.min(by_time).min(by_watches);
     // Each compaction costs a log entry, which a handful of revisions is not worth.
     let step = (config.keep_revisions / 10).max(1);
@@ -72,8 +72,8 @@ mod tests {
 
     const HOUR_MS: u64 = 3_600_000;
 
-    fn situation(now_ms: u64, revision: u64) -> Situation {
-        Situation { now_ms, revision, compact_revision: 0, watched_from: None }
+    fn input(now_ms: u64, revision: u64) -> CompactionInput {
+        CompactionInput { now_ms, revision, compact_revision: 0, watched_from: None }
     }
 
     /// Returns a timeline of one revision per second for `hours`.
@@ -89,18 +89,18 @@ mod tests {
     fn an_hour_and_ten_thousand_revisions_stay_readable() {
         let config = HistoryConfig::default();
         let timeline = timeline(10);
-        assert_eq!(target(&config, &timeline, situation(2 * HOUR_MS, 7_200)), None, "too few");
-        let kept = target(&config, &timeline, situation(10 * HOUR_MS, 36_000)).unwrap();
+        assert_eq!(target(&config, &timeline, input(2 * HOUR_MS, 7_200)), None, "too few");
+        let kept = target(&config, &timeline, input(10 * HOUR_MS, 36_000)).unwrap();
         assert!((25_000..=26_000).contains(&kept), "by count: {kept}");
         // Ten times as many revisions in the same time.
-        let kept = target(&config, &timeline, situation(10 * HOUR_MS, 360_000)).unwrap();
+        let kept = target(&config, &timeline, input(10 * HOUR_MS, 360_000)).unwrap();
         assert!((32_000..=32_400).contains(&kept), "by time: {kept}");
     }
 
     #[test]
-    fn a_watch_that_is_behind_holds_it_up_for_a_while() {
+    fn a_lagging_watch_delays_compaction_for_a_limited_time() {
         let (config, timeline) = (HistoryConfig::default(), timeline(10));
-        let mut behind = situation(10 * HOUR_MS, 360_000);
+        let mut behind = input(10 * HOUR_MS, 360_000);
         behind.watched_from = Some(30_000);
         assert_eq!(target(&config, &timeline, behind), Some(30_000));
         behind.watched_from = Some(1);
@@ -111,14 +111,14 @@ mod tests {
     #[test]
     fn a_few_revisions_are_not_worth_an_entry() {
         let config = HistoryConfig::default();
-        let mut recent = situation(20 * HOUR_MS, 36_000);
+        let mut recent = input(20 * HOUR_MS, 36_000);
         assert_eq!(target(&config, &timeline(10), recent), Some(26_000));
         recent.compact_revision = 25_500;
         assert_eq!(target(&config, &timeline(10), recent), None);
     }
 
     #[test]
-    fn what_is_noted_is_bounded() {
+    fn the_number_of_samples_is_bounded() {
         let mut timeline = Timeline::default();
         for hour in 0..1_000 {
             timeline.note(hour * HOUR_MS, hour, HOUR_MS);

@@ -6,14 +6,14 @@ use crate::storage::state::HistoryPin;
 
 /// The history pin shared by all watches. It also gives a read that has just started time to pin
 /// its own revision.
-pub(super) struct Readers {
+pub(super) struct ReaderPin {
     pinned: u64,
     _pin: HistoryPin,
     /// The compact revision at the last update.
     compacted: u64,
 }
 
-impl Readers {
+impl ReaderPin {
     pub(super) fn new(raft: &RaftHandle) -> Self {
         Self::at(raft, raft.compact_revision(), raft.compact_revision())
     }
@@ -24,7 +24,7 @@ impl Readers {
 
     /// Advances the pin. A pin that cannot advance is not renewed, and so expires. If the node
     /// `needs_space`, all pins are released.
-    pub(super) fn look(&mut self, raft: &RaftHandle, hub: &WatchHub, needs_space: bool) {
+    pub(super) fn update(&mut self, raft: &RaftHandle, hub: &WatchHub, needs_space: bool) {
         let compacted = raft.compact_revision();
         let before = std::mem::replace(&mut self.compacted, compacted);
         let is_held = self.pinned < before;

@@ -27,18 +27,18 @@ use crate::runtime::Tasks;
 use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
-/// The interval of [`LeaseMessage::Look`].
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The interval of [`LeaseMessage::Tick`].
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of leases expired at once. The rest wait, so that other writes can
 /// interleave.
-const EXPIRED_AT_ONCE_MAX: usize = 64;
+const EXPIRY_BATCH_MAX: usize = 64;
 /// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 /// The maximum number of renewal batches in flight. Renewals wait for the previous batch only until
 /// the next tick. On a slow network, waiting for it to finish would double their latency.
 const BATCHES_MAX: usize = 8;
 /// The pause before a failed batch of renewals is retried.
-const RENEW_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How far the replicated clock may run ahead of the log while leases exist. If the leader dies, a
 /// lease may live this much longer.
 const UNWRITTEN_TIME_MAX_MS: u64 = 1_000;
@@ -57,7 +57,7 @@ pub enum LeaseMessage {
     /// A batch of renewals has finished. Sent by the actor's own task.
     BatchEnded,
     /// Proposes queued renewals and expires due leases. Sent by the actor's timer.
-    Look,
+    Tick,
     /// A round of expiries has finished or failed. Sent by the actor's own task.
     Expired,
     /// Panics, to test supervision.
@@ -105,7 +105,7 @@ impl Actor for LeaseActor {
         args: LeaseArgs,
     ) -> Result<LeaseState, ActorProcessingErr> {
         let myself = Myself::new(myself, args.tasks);
-        myself.every("timer", LOOK_EVERY, || LeaseMessage::Look);
+        myself.every("timer", TICK_INTERVAL, || LeaseMessage::Tick);
         Ok(LeaseState {
             raft: args.raft,
             waiting: Vec::new(),
@@ -128,9 +128,9 @@ impl Actor for LeaseActor {
                 state.batches -= 1;
                 begin_batch(state, 1);
             }
-            LeaseMessage::Look => {
+            LeaseMessage::Tick => {
                 begin_batch(state, BATCHES_MAX);
-                on_look(state);
+                expire_due(state);
             }
             LeaseMessage::Expired => state.is_expiring = false,
             #[cfg(test)]
@@ -183,11 +183,11 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
     let renewed = loop {
         let renewed =
             raft.propose_internal(Operation::RenewLeases { ids: ids.clone() }, deadline).await;
-        let is_passing = renewed.as_ref().is_err_and(RequestError::is_retryable);
-        if !is_passing || Instant::now() + RENEW_AGAIN >= deadline {
+        let is_transient = renewed.as_ref().is_err_and(RequestError::is_retryable);
+        if !is_transient || Instant::now() + RETRY_PAUSE >= deadline {
             break renewed;
         }
-        sleep(RENEW_AGAIN).await;
+        sleep(RETRY_PAUSE).await;
     };
     let renewed = match renewed {
         Ok(OperationResponse::RenewLeases(renewed)) => Ok(renewed.ttl_seconds),
@@ -207,7 +207,7 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
 }
 
 /// Starts expiring the leases that are due, if this node is the leader.
-fn on_look(state: &mut LeaseState) {
+fn expire_due(state: &mut LeaseState) {
     if state.is_expiring || !state.raft.leads() || !state.raft.has_leases() {
         return;
     }
@@ -215,7 +215,7 @@ fn on_look(state: &mut LeaseState) {
     if raft.access().is_importing() || raft.registry().etcd.is_read_only {
         return;
     }
-    let mut due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
+    let mut due = raft.due_leases(EXPIRY_BATCH_MAX);
     if due.is_empty() && raft.unwritten_time_ms() < UNWRITTEN_TIME_MAX_MS {
         return;
     }
@@ -228,7 +228,7 @@ fn on_look(state: &mut LeaseState) {
                 raft.propose_internal(Operation::RenewLeases { ids: Vec::new() }, deadline).await;
         }
         while !due.is_empty() && expire(&raft, due).await {
-            due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
+            due = raft.due_leases(EXPIRY_BATCH_MAX);
         }
         LeaseMessage::Expired
     });

@@ -11,7 +11,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::{Instant, sleep};
 
 use super::changes::{ChangeEnded, Changes};
-use super::context::StepContext;
+use super::context::MembershipContext;
 use super::join::{JoinEvent, Joins};
 use super::publish::{PublishError, Registration, announce, publish};
 use super::status::{self, STATUS_PAUSE};
@@ -25,7 +25,7 @@ use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 /// How often the joins are checked.
 const TICK: Duration = Duration::from_millis(100);
 /// The timeout of one attempt to publish this node's registration.
-const TRY_MAX: Duration = Duration::from_secs(5);
+const PUBLISH_ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The pause after a failed attempt to publish.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
 /// A node that has not heard from a leader for this long checks whether it is still a member.
@@ -53,7 +53,7 @@ pub enum MembershipMessage {
     RegistryChanged,
     /// Checks immediately whether this node is still a member. Sent when a peer reports that it may
     /// have been removed.
-    CheckStanding(Slot),
+    CheckMembership(Slot),
     /// The result of a membership check, or `None` if no member responded. Sent by its task.
     StatusKnown(Option<MembershipStatus>),
     /// Panics, to test supervision.
@@ -65,7 +65,7 @@ pub enum MembershipMessage {
 #[derive(Clone)]
 pub struct MembershipArgs {
     /// The handles that joins and membership changes use.
-    pub context: StepContext,
+    pub context: MembershipContext,
     /// This node's registration.
     pub own: Registration,
     /// Stops the node when it no longer belongs to the cluster.
@@ -83,11 +83,11 @@ pub struct MembershipState {
     joins: Joins,
     changes: Changes,
     /// When the next membership check is due. It is set only while membership is in doubt.
-    asks_at: Option<Instant>,
+    next_check_at: Option<Instant>,
     /// Whether this node has ever seen itself in the membership.
     was_member: bool,
     /// Whether a membership check is in progress.
-    asking: bool,
+    is_checking: bool,
     /// The number of consecutive checks without a response.
     unanswered: u64,
     /// The number of consecutive responses from a leader that cannot reach this node.
@@ -123,9 +123,9 @@ impl Actor for MembershipActor {
             changes: Changes::new(context.clone(), myself.map(MembershipMessage::ChangeEnded)),
             args,
             myself,
-            asks_at: None,
+            next_check_at: None,
             was_member: false,
-            asking: false,
+            is_checking: false,
             unanswered: 0,
             unreached: 0,
         })
@@ -145,7 +145,7 @@ impl Actor for MembershipActor {
             MembershipMessage::ChangeEnded(ChangeEnded) => state.changes.run_next(),
             MembershipMessage::Tick => on_tick(state),
             MembershipMessage::RegistryChanged => state.joins.drive(&mut state.changes),
-            MembershipMessage::CheckStanding(_slot) => ask(state),
+            MembershipMessage::CheckMembership(_slot) => ask(state),
             MembershipMessage::StatusKnown(status) => on_status_known(state, status),
             #[cfg(test)]
             MembershipMessage::Panic => panic!("asked to fail"),
@@ -157,7 +157,7 @@ impl Actor for MembershipActor {
 /// Retries until the replicated state has this node's current registration.
 async fn publish_until_done(MembershipArgs { context, own, exit, .. }: MembershipArgs) {
     loop {
-        match publish(&context, &own, Instant::now() + TRY_MAX).await {
+        match publish(&context, &own, Instant::now() + PUBLISH_ATTEMPT_MAX).await {
             Ok(()) => return tracing::debug!(client_addr = own.client_addr, "published"),
             Err(PublishError::NotRecognised(reason)) => {
                 return exit.report(ExitReason::NotRecognised(reason));
@@ -175,7 +175,7 @@ fn on_tick(state: &mut MembershipState) {
     if !view.leads_a_quorum() {
         return check_membership(state);
     }
-    (state.asks_at, state.unanswered, state.unreached) = (None, 0, 0);
+    (state.next_check_at, state.unanswered, state.unreached) = (None, 0, 0);
     if view.is_joint() || !members.node_registry().leaving.is_empty() {
         state.changes.complete_abandoned();
     }
@@ -185,7 +185,7 @@ fn on_tick(state: &mut MembershipState) {
 /// from its own copy of the membership. The check is needed because the leader stops contacting a
 /// removed node.
 fn check_membership(state: &mut MembershipState) {
-    let StepContext { raft, members, .. } = &state.args.context;
+    let MembershipContext { raft, members, .. } = &state.args.context;
     let view = members.view();
     // A removed learner still reports its last leader. Only the silence reveals the removal.
     let is_member = view.contains(raft.node().node_id);
@@ -193,14 +193,14 @@ fn check_membership(state: &mut MembershipState) {
     let belongs = is_member && !view.leads && members.unheard() < SILENCE_MAX;
     state.was_member |= is_member;
     if belongs || view.nodes.is_empty() {
-        (state.asks_at, state.unanswered, state.unreached) = (None, 0, 0);
+        (state.next_check_at, state.unanswered, state.unreached) = (None, 0, 0);
         return;
     }
     // A node that has been seeded but not yet added gets more time.
     let first = if state.was_member { Duration::ZERO } else { STATUS_PAUSE };
     let now = Instant::now();
-    if *state.asks_at.get_or_insert(now + first) <= now {
-        state.asks_at = Some(now + STATUS_PAUSE);
+    if *state.next_check_at.get_or_insert(now + first) <= now {
+        state.next_check_at = Some(now + STATUS_PAUSE);
         ask(state);
     }
 }
@@ -208,10 +208,10 @@ fn check_membership(state: &mut MembershipState) {
 /// Asks the cluster whether this node is still a member, unless a check is in progress or this node
 /// leads a quorum.
 fn ask(state: &mut MembershipState) {
-    if state.asking || state.args.context.members.view().leads_a_quorum() {
+    if state.is_checking || state.args.context.members.view().leads_a_quorum() {
         return;
     }
-    state.asking = true;
+    state.is_checking = true;
     let context = state.args.context.clone();
     state
         .myself
@@ -219,7 +219,7 @@ fn ask(state: &mut MembershipState) {
 }
 
 fn on_status_known(state: &mut MembershipState, status: Option<MembershipStatus>) {
-    state.asking = false;
+    state.is_checking = false;
     match status {
         Some(MembershipStatus::Removed) => state.args.exit.report(ExitReason::Removed),
         Some(MembershipStatus::JoinFailed { reason }) => {

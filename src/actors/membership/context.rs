@@ -23,7 +23,7 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The handles that joins and membership changes use.
 #[derive(Clone)]
-pub struct StepContext {
+pub struct MembershipContext {
     pub(super) raft: RaftHandle,
     pub(super) members: RaftMembers,
     pub(super) snapshot: SnapshotHandle,
@@ -42,7 +42,7 @@ pub(super) fn has_caught_up(view: &MembershipView, node: NodeId) -> bool {
 
 /// Proposes a change to the node registry.
 pub(super) async fn propose(
-    context: &StepContext,
+    context: &MembershipContext,
     operation: ClusterOperation,
     deadline: Instant,
 ) -> Result<ClusterOperationResponse, RequestError> {

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use super::actor::MembershipMessage;
 use super::changes;
-use super::context::StepContext;
-use super::vouching::Vouching;
+use super::context::MembershipContext;
+use super::peer_check::PeerCheck;
 use crate::actors::health::Health;
 use crate::actors::mailbox::Mailbox;
 use crate::actors::raft::{RaftHandle, RaftMembers};
@@ -28,10 +28,10 @@ const LEADER_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct MembershipHandle {
     pub(in crate::actors) mailbox: Mailbox<MembershipMessage>,
-    pub(in crate::actors) context: StepContext,
+    pub(in crate::actors) context: MembershipContext,
     /// In an `Arc` because every peer request clones this handle.
     pub(super) health: Arc<Health>,
-    vouching: Arc<Vouching>,
+    peer_check: Arc<PeerCheck>,
 }
 
 impl MembershipHandle {
@@ -44,12 +44,13 @@ impl MembershipHandle {
         health: Health,
     ) -> Self {
         let live = Arc::default();
-        let context = StepContext { raft, members, snapshot, tasks, live, announced_joins_only };
+        let context =
+            MembershipContext { raft, members, snapshot, tasks, live, announced_joins_only };
         Self {
             mailbox: Mailbox::new(WAITING_MAX),
             context,
             health: Arc::new(health),
-            vouching: Arc::default(),
+            peer_check: Arc::default(),
         }
     }
 
@@ -98,7 +99,7 @@ impl MembershipHandle {
 
     /// Returns whether to accept requests from another node, which must be a member or be joining.
     pub async fn admits(&self, node: NodeId) -> bool {
-        self.vouching.admits(&self.context.members, node).await
+        self.peer_check.admits(&self.context.members, node).await
     }
 
     /// Returns whether this node knows `node` as a member or as a joining node.
@@ -109,7 +110,7 @@ impl MembershipHandle {
     /// Starts a membership check, because a peer reported that this node may have been removed.
     pub fn check_standing(&self) {
         // If the mailbox is full or closed, the periodic check covers it.
-        let _ = self.mailbox.send(MembershipMessage::CheckStanding);
+        let _ = self.mailbox.send(MembershipMessage::CheckMembership);
     }
 
     /// Returns the members and joining nodes that this node knows.

@@ -23,19 +23,19 @@ pub(super) struct LiveJoins {
 struct Transfer {
     progress: watch::Receiver<PreseedProgress>,
     /// Samples of the time and the bytes that the target had received, oldest first.
-    readings: VecDeque<(Instant, u64)>,
+    samples: VecDeque<(Instant, u64)>,
 }
 
 impl LiveJoins {
     /// Tracks a transfer until the guard is dropped.
-    pub(super) fn follow(
+    pub(super) fn track(
         self: &std::sync::Arc<Self>,
         join_id: JoinId,
         progress: watch::Receiver<PreseedProgress>,
-    ) -> Following {
-        let transfer = Transfer { progress, readings: VecDeque::new() };
+    ) -> TrackedTransfer {
+        let transfer = Transfer { progress, samples: VecDeque::new() };
         self.lock().insert(join_id, transfer);
-        Following { live: std::sync::Arc::clone(self), join_id }
+        TrackedTransfer { live: std::sync::Arc::clone(self), join_id }
     }
 
     /// Returns the status of a join. `lag_entries` is the node's lag as the leader sees it, and
@@ -80,13 +80,13 @@ impl LiveJoins {
 impl Transfer {
     fn rate(&mut self, now: Instant, bytes: u64) -> u64 {
         // The byte count drops when a transfer restarts.
-        self.readings.retain(|(_, before)| *before <= bytes);
-        self.readings.push_back((now, bytes));
+        self.samples.retain(|(_, before)| *before <= bytes);
+        self.samples.push_back((now, bytes));
         // Keep one sample from before the window, for callers that poll rarely.
-        while self.readings.get(1).is_some_and(|(at, _)| now.duration_since(*at) > RATE_WINDOW) {
-            self.readings.pop_front();
+        while self.samples.get(1).is_some_and(|(at, _)| now.duration_since(*at) > RATE_WINDOW) {
+            self.samples.pop_front();
         }
-        let Some((since, before)) = self.readings.front().copied() else { return 0 };
+        let Some((since, before)) = self.samples.front().copied() else { return 0 };
         let elapsed_ms = u64::try_from(now.duration_since(since).as_millis()).unwrap_or(u64::MAX);
         bytes.saturating_sub(before).saturating_mul(1_000) / elapsed_ms.max(1)
     }
@@ -108,12 +108,12 @@ fn stage(phase: &SeedPhase) -> &'static str {
 }
 
 /// Stops tracking a transfer when it is dropped.
-pub(super) struct Following {
+pub(super) struct TrackedTransfer {
     live: std::sync::Arc<LiveJoins>,
     join_id: JoinId,
 }
 
-impl Drop for Following {
+impl Drop for TrackedTransfer {
     fn drop(&mut self) {
         self.live.lock().remove(&self.join_id);
     }
@@ -124,10 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_survives_rare_readings_and_a_transfer_that_starts_over() {
+    fn the_rate_handles_sparse_samples_and_a_restarted_transfer() {
         let progress = watch::Sender::default().subscribe();
         let (mut transfer, start) =
-            (Transfer { progress, readings: VecDeque::new() }, clock::monotonic());
+            (Transfer { progress, samples: VecDeque::new() }, clock::monotonic());
         let rates = [(0, 100), (10, 1_100), (11, 10), (12, 60)]
             .map(|(seconds, bytes)| transfer.rate(start + Duration::from_secs(seconds), bytes));
         assert_eq!(rates, [0, 100, 0, 50]);

@@ -25,10 +25,10 @@ mod context;
 mod handle;
 mod join;
 mod live;
+mod peer_check;
 mod publish;
 mod reports;
 mod status;
-mod vouching;
 
 #[cfg(test)]
 pub(super) use actor::MembershipMessage;

@@ -16,7 +16,7 @@ use futures_util::future::{join_all, select_ok};
 use tokio::time::Instant;
 
 use super::changes::update_addresses;
-use super::context::StepContext;
+use super::context::MembershipContext;
 use crate::failpoint::crash_point;
 use crate::rpc::peer::{Lane, Occupant};
 use crate::types::{
@@ -71,16 +71,16 @@ impl From<RequestError> for PublishError {
 
 /// Writes the missing or outdated parts of the registration to the replicated state.
 pub(super) async fn publish(
-    context: &StepContext,
+    context: &MembershipContext,
     own: &Registration,
     deadline: Instant,
 ) -> Result<(), PublishError> {
-    let StepContext { raft, members, .. } = context;
+    let MembershipContext { raft, members, .. } = context;
     let Registration { address, etcd_url, incarnation, claim, .. } = own;
     let node_id = raft.node().node_id;
-    let taken = || members.node_registry().claims.get(&node_id).copied();
+    let accepted_claim = || members.node_registry().claims.get(&node_id).copied();
     // The claim comes first, because the node cannot be trusted until it is accepted.
-    if taken().is_none_or(|taken| taken.nonce != claim.nonce) {
+    if accepted_claim().is_none_or(|accepted_claim| accepted_claim.nonce != claim.nonce) {
         let claim = ClusterOperation::Claim { node_id, incarnation: *incarnation, claim: *claim };
         if let Err(error) = raft.propose_internal(Operation::Cluster(claim), deadline).await {
             if !matches!(error, RequestError::Operation(_)) {
@@ -147,7 +147,11 @@ struct Addresses {
 
 /// Chooses this node's addresses. `known` has the peer addresses that the cluster has recorded for
 /// it, the listed one first.
-async fn own_addresses(context: &StepContext, own: &Registration, known: &[String]) -> Addresses {
+async fn own_addresses(
+    context: &MembershipContext,
+    own: &Registration,
+    known: &[String],
+) -> Addresses {
     let (members, configured) = (&context.members, &own.address.peer_addr);
     let other = known.first().filter(|listed| *listed != configured);
     let Some(listed) = other.filter(|_| own.is_initial_address) else {
@@ -176,20 +180,20 @@ fn is_new_cluster(registry: &StoreRegistry, format: u8) -> bool {
     registry.written_format() < format && (1..=registry.last_node_id).all(is_new)
 }
 
-/// Sends this node's address to the members, if it has moved and hears from no leader. `is_lost`
+/// Sends this node's address to the members, if it has moved and hears from no leader. `is_unreachable`
 /// means that a leader exists but cannot reach this node, whose address may then have changed
 /// without its knowledge.
 pub(super) async fn announce(
-    context: &StepContext,
+    context: &MembershipContext,
     own: &Registration,
-    is_lost: bool,
+    is_unreachable: bool,
 ) -> Result<(), PublishError> {
     let members = &context.members;
     let node_id = members.node().node_id;
     let known = members.addresses_of(node_id);
     let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
     // Peers already try the fallback address.
-    if !is_lost && (!is_new || known.contains(&peer_addr)) {
+    if !is_unreachable && (!is_new || known.contains(&peer_addr)) {
         return Ok(());
     }
     refuse_copy(context, own, &known).await?;
@@ -219,7 +223,7 @@ pub(super) async fn announce(
 /// Fails if another process runs under this node's ID at one of its `known` addresses. If the
 /// cluster has accepted this start, the other process has to stop instead.
 async fn refuse_copy(
-    context: &StepContext,
+    context: &MembershipContext,
     own: &Registration,
     known: &[String],
 ) -> Result<(), PublishError> {

@@ -31,17 +31,17 @@ impl MembershipHandle {
     pub async fn reports(&self) -> Vec<NodeReport> {
         let followers = self.context.members.followers();
         let unheard: BTreeMap<_, _> = followers.iter().map(|it| (it.node_id, it.unheard)).collect();
-        let asked = self.members().into_iter().map(|member| async {
+        let requests = self.members().into_iter().map(|member| async {
             let (status, health) = match self.peer(&member) {
                 None => (Some(self.context.raft.status()), Some(self.own_health())),
                 // A joining node has no meaningful state yet.
                 Some(_) if member.role == MemberRole::Joining => (None, None),
-                Some(peer) => ask(&peer).await,
+                Some(peer) => fetch_report(&peer).await,
             };
             let status = status.map(with_release_number);
             NodeReport { unheard: unheard.get(&member.id).copied(), member, status, health }
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 
     /// Returns this node's report of its backups, certificates and cluster key.
@@ -73,7 +73,7 @@ impl MembershipHandle {
     }
 }
 
-async fn ask(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
+async fn fetch_report(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
     match peer.status(peer.quick_limit()).await {
         // Older releases close the connection when they receive an unknown request.
         Ok(status) if status.reads_format == COMMAND_FORMAT_FIRST => (Some(status), None),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::context::StepContext;
+use super::context::MembershipContext;
 use crate::rpc::peer::Lane;
 use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 
@@ -11,12 +11,13 @@ pub(super) const STATUS_PAUSE: Duration = Duration::from_secs(2);
 
 /// Queries each known member in turn. A member responds if it is the leader or knows of the
 /// removal.
-pub(super) async fn ask(context: &StepContext) -> Option<MembershipStatus> {
+pub(super) async fn ask(context: &MembershipContext) -> Option<MembershipStatus> {
     let node_id = context.raft.node().node_id;
     for member in context.members.list().into_iter().filter(|member| member.id != node_id) {
         let peer = context.members.connection(member.id, &member.peer_addr, Lane::Control);
-        let asked = peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_PAUSE).await;
-        if let Ok(ClusterResponse::MembershipStatus(membership_status)) = asked {
+        let response =
+            peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_PAUSE).await;
+        if let Ok(ClusterResponse::MembershipStatus(membership_status)) = response {
             return Some(membership_status);
         }
     }
@@ -25,7 +26,7 @@ pub(super) async fn ask(context: &StepContext) -> Option<MembershipStatus> {
 
 /// Logs the likely causes when no known member leads. A removed node learns of its removal only
 /// from a member that it knows.
-pub(super) fn report_unanswered(context: &StepContext) {
+pub(super) fn report_unanswered(context: &MembershipContext) {
     let node_id = context.raft.node().node_id;
     let others = context.members.list().into_iter().filter(|member| member.id != node_id);
     let others: Vec<_> = others.map(|it| format!("{} ({})", it.name, it.peer_addr)).collect();

@@ -72,9 +72,9 @@ impl Actor for RaftActor {
         tasks.run_loop("space", writes.clone().watch_space());
         tasks.run_loop("store-id", raft.clone().initialize_store());
         tasks.run_loop("read-index", reads.clone().serve_read_rounds());
-        tasks.run_loop("round-trips", replication.clone().warn_of_distances());
-        tasks.run_loop("candidacy", election.clone().stand_while_trusted());
-        tasks.run_loop("failover", election.clone().stand_when_leaderless());
+        tasks.run_loop("round-trips", replication.clone().warn_of_high_latency());
+        tasks.run_loop("candidacy", election.clone().enable_elections_while_trusted());
+        tasks.run_loop("failover", election.clone().campaign_when_leaderless());
         tasks.run_loop("heartbeats", election.clone().send_heartbeats());
         tasks.run_loop("leader-health", members.clone().lead_while_healthy());
         tasks.run_loop("quorum", members.clone().track_quorum());

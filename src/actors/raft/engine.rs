@@ -24,7 +24,7 @@ use crate::types::{ClusterId, LogId, NodeId, RequestError, StoreRegistry, Vote};
 /// How long a request waits for a leader before it fails.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The time reserved before a request's deadline, so that an error still reaches the client.
-const ANSWER_MARGIN: Duration = Duration::from_millis(50);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
 /// The interval for polling for a leader when no change is announced.
 const LEADER_POLL: Duration = Duration::from_millis(25);
 
@@ -148,7 +148,7 @@ impl Engine {
 
     /// Returns when a request with this deadline stops waiting for a leader.
     pub(super) fn give_up_at(&self, deadline: Instant) -> Instant {
-        let latest = deadline.checked_sub(ANSWER_MARGIN).unwrap_or(deadline);
+        let latest = deadline.checked_sub(RESPONSE_MARGIN).unwrap_or(deadline);
         latest.min(Instant::now() + LEADER_WAIT_MAX)
     }
 
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_that_the_disk_refuses_ends_the_node_with_the_code_of_storage() {
+    fn a_failed_snapshot_write_exits_with_the_storage_code() {
         let refused = std::io::Error::other("cannot sync");
         let subject = ErrorSubject::Snapshot(None);
         let error = openraft::StorageError::from_io_error(subject, ErrorVerb::Write, refused);

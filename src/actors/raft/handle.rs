@@ -220,15 +220,15 @@ impl RaftHandle {
     pub async fn pending_moves(&self) -> Vec<NodeId> {
         let peers = self.parts.engine.peers();
         let listed = Arc::clone(&self.parts.engine.state().peer_addrs().borrow());
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for (&node, address) in listed.iter() {
             if peers.addresses_of(node).len() > 1 {
-                asked.push(async move {
+                requests.push(async move {
                     (peers.occupant(node, address).await == Occupant::Nobody).then_some(node)
                 });
             }
         }
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+        futures_util::future::join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Returns this node's disk usage and limits.

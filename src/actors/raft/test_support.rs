@@ -16,12 +16,12 @@ impl RaftHandle {
     }
 
     /// Returns the vote by which this node leads.
-    pub(crate) fn leading_vote_of_test(&self) -> Option<Vote> {
+    pub(crate) fn leading_vote_for_test(&self) -> Option<Vote> {
         self.parts.engine.leading_vote()
     }
 
     /// Installs a snapshot as if the leader with this vote had sent it.
-    pub(crate) async fn install_of_test(
+    pub(crate) async fn install_for_test(
         &self,
         vote: Vote,
         file: SnapshotFile,
@@ -31,14 +31,14 @@ impl RaftHandle {
     }
 
     /// Adds a learner immediately, without seeding it.
-    pub(crate) async fn add_learner_as_it_is(&self, node_id: NodeId, peer_addr: String) {
+    pub(crate) async fn add_unseeded_learner(&self, node_id: NodeId, peer_addr: String) {
         let address = PeerAddress { name: format!("n{node_id}"), peer_addr };
         let added = self.parts.engine.raft().add_learner(node_id, address, false).await;
         added.expect("the learner is taken");
     }
 
     /// Takes a snapshot, purges the log up to it, and returns its last index.
-    pub(crate) async fn purge_behind_a_snapshot(&self) -> u64 {
+    pub(crate) async fn snapshot_and_purge(&self) -> u64 {
         let file = self.parts.engine.state().export(|_| false).await.expect("written");
         self.parts.engine.raft().trigger().snapshot().await.expect("running");
         let mut metrics = self.parts.engine.raft().metrics();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::apply::{self, ApplyMessage, Receiver};
-use super::export::{UNREAD_MAX, export};
+use super::export::{IDLE_MAX, export};
 use super::handle::SnapshotHandle;
 use super::preseed::Preseed;
 use super::transfer::Seedings;
@@ -72,8 +72,8 @@ impl Actor for SnapshotActor {
         let myself = Myself::new(myself, tasks.clone());
 
         let stall_max = Duration::from_millis(config.transfer_stall_ms);
-        myself.every("timer", UNREAD_MAX.min(stall_max) / 2, || SnapshotMessage::Sweep);
-        let (raft, incoming) = (handle.shared.raft.clone(), handle.shared.incoming.clone());
+        myself.every("timer", IDLE_MAX.min(stall_max) / 2, || SnapshotMessage::Sweep);
+        let (raft, incoming) = (handle.context.raft.clone(), handle.context.incoming.clone());
         let seedings = Seedings::new(raft.clone(), stall_max, tasks.clone());
 
         let receiver = Receiver::new(raft, incoming, metrics, stall_max, tasks.clone());
@@ -95,12 +95,12 @@ impl Actor for SnapshotActor {
             }
             SnapshotMessage::Apply(message, _slot) => state.receiver.handle(message),
             SnapshotMessage::Export(least, reply, _slot) => {
-                let exported = export(state.handle.shared.raft.clone(), least);
+                let exported = export(state.handle.context.raft.clone(), least);
                 state.tasks.run_job("export", async move { drop(reply.send(exported.await)) });
             }
             SnapshotMessage::Sweep => {
-                state.handle.shared.downloads.sweep();
-                state.handle.shared.raft.outbox().sweep();
+                state.handle.context.downloads.sweep();
+                state.handle.context.raft.outbox().sweep();
                 state.receiver.sweep();
             }
             #[cfg(test)]

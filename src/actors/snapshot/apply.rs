@@ -40,13 +40,13 @@ pub(super) type Reply<T> = oneshot::Sender<Outcome<T>>;
 
 /// The requests of the sender.
 pub enum ApplyMessage {
-    /// Offers a stream. The reply says where to start.
+    /// Offers a stream. The reply is the position to start from.
     OfferStream(StreamOffer, Reply<StreamCursor>),
     /// The next piece of the stream.
     Piece(StreamPiece, Reply<()>),
-    /// Offers a file. The reply says where to start.
+    /// Offers a file. The reply is the position to start from.
     Offer(Box<SnapshotOffer>, Reply<SnapshotProgress>),
-    /// A piece of the file. The reply says where to continue.
+    /// A piece of the file. The reply is the offset to continue from.
     Chunk(SnapshotChunk, Reply<SnapshotProgress>),
     /// Everything was sent. The reply is the node's vote, once the snapshot is installed.
     Install([u8; 32], Reply<Vote>),

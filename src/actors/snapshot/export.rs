@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::{Source, read_piece};
+use crate::actors::transfer::{OpenSnapshot, read_piece};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::runtime::start_blocking;
@@ -33,9 +33,9 @@ const OPEN_MAX: usize = 8;
 /// The maximum number of exports that clients are waiting for. Further clients retry.
 const EXPORTS_MAX: usize = 64;
 /// A snapshot is closed after this long without a read.
-pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long a request waits for a snapshot that is being written.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+const EXPORT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of pieces in memory for all clients, plus one read-ahead piece per stream.
 const PIECES_MAX: usize = 16;
 
@@ -50,7 +50,7 @@ pub(super) struct Downloads {
 }
 
 struct Download {
-    source: Source,
+    source: OpenSnapshot,
     read: Instant,
     /// How many clients have opened it, and when the first did.
     clients: (u64, Instant),
@@ -74,7 +74,7 @@ impl Downloads {
         self.source(digest)?.file().cloned()
     }
 
-    fn source(&self, digest: &[u8; 32]) -> Option<Source> {
+    fn source(&self, digest: &[u8; 32]) -> Option<OpenSnapshot> {
         let mut open = self.open.lock();
         let download = open.get_mut(digest)?;
         download.read = Instant::now();
@@ -88,12 +88,12 @@ impl Downloads {
     }
 
     /// Files and streams have separate limits, because a file is the fallback for a stream.
-    fn keep(&self, source: Source) -> Result<(), RequestError> {
+    fn keep(&self, source: OpenSnapshot) -> Result<(), RequestError> {
         let (mut open, digest) = (self.open.lock(), source.name().digest);
         let alike =
             open.values().filter(|it| it.source.file().is_some() == source.file().is_some());
         if alike.count() >= OPEN_MAX && !open.contains_key(&digest) {
-            let retry_after_ms = u64::try_from(UNREAD_MAX.as_millis()).unwrap_or(u64::MAX);
+            let retry_after_ms = u64::try_from(IDLE_MAX.as_millis()).unwrap_or(u64::MAX);
             return Err(RequestError::Overloaded { retry_after_ms });
         }
         let read = Instant::now();
@@ -114,8 +114,8 @@ impl Downloads {
 
     /// Closes idle snapshots.
     pub(super) fn sweep(&self) {
-        self.open.lock().retain(|_, download| download.read.elapsed() < UNREAD_MAX);
-        self.exports.lock().retain(|_, (_, asked)| asked.elapsed() < UNREAD_MAX);
+        self.open.lock().retain(|_, download| download.read.elapsed() < IDLE_MAX);
+        self.exports.lock().retain(|_, (_, requested_at)| requested_at.elapsed() < IDLE_MAX);
     }
 }
 
@@ -148,7 +148,7 @@ impl Downloads {
             exports.insert(least, (pending.clone(), Instant::now()));
             pending
         };
-        let Ok(exported) = timeout(WRITTEN_WITHIN, pending).await else { return writing };
+        let Ok(exported) = timeout(EXPORT_WAIT_MAX, pending).await else { return writing };
         self.exports.lock().remove(&least);
         self.ready(exported?)
     }
@@ -187,7 +187,10 @@ impl Downloads {
             return Ok(None);
         };
         let export = Arc::new(export?);
-        Ok(self.keep(Source::Stream(Arc::clone(&export))).ok().map(|()| export.head().clone()))
+        Ok(self
+            .keep(OpenSnapshot::Stream(Arc::clone(&export)))
+            .ok()
+            .map(|()| export.head().clone()))
     }
 
     /// Reads a piece of a client's stream. The last piece or a failure closes it.
@@ -196,7 +199,7 @@ impl Downloads {
         StreamRead { id, from }: StreamRead,
     ) -> Result<StreamPiece, RequestError> {
         self.raft.trust().check_gives()?;
-        let Some(Source::Stream(export)) = self.source(&id) else {
+        let Some(OpenSnapshot::Stream(export)) = self.source(&id) else {
             return Err(RequestError::Refused {
                 reason: "the stream is no longer open".to_owned(),
             });
@@ -230,7 +233,7 @@ impl Downloads {
     }
 
     fn ready(&self, file: SnapshotFile) -> Result<SnapshotOpened, RequestError> {
-        self.keep(Source::File(file.clone()))?;
+        self.keep(OpenSnapshot::File(file.clone()))?;
         let header = file.header();
         Ok(SnapshotOpened::Ready(SnapshotInfo {
             digest: file.digest(),

@@ -13,7 +13,7 @@ use super::parts;
 use super::preseed::Preseed;
 use crate::actors::mailbox::{Mailbox, Slot};
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::Source;
+use crate::actors::transfer::OpenSnapshot;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::peer::{
     PeerRefusal, SeedReport, SeedRequest, SnapshotChunk, SnapshotOffer, SnapshotPart,
@@ -32,10 +32,10 @@ const WAITING_MAX: usize = 256;
 #[derive(Clone)]
 pub struct SnapshotHandle {
     pub(in crate::actors) mailbox: Mailbox<SnapshotMessage>,
-    pub(super) shared: Arc<Shared>,
+    pub(super) context: Arc<SnapshotContext>,
 }
 
-pub(super) struct Shared {
+pub(super) struct SnapshotContext {
     pub(super) raft: RaftSnapshots,
     pub(super) incoming: PathBuf,
     pub(super) downloads: Downloads,
@@ -44,8 +44,8 @@ pub(super) struct Shared {
 impl SnapshotHandle {
     pub(in crate::actors) fn new(raft: RaftSnapshots, incoming: PathBuf) -> Self {
         let downloads = Downloads::new(raft.clone());
-        let shared = Arc::new(Shared { raft, incoming, downloads });
-        Self { mailbox: Mailbox::new(WAITING_MAX), shared }
+        let context = Arc::new(SnapshotContext { raft, incoming, downloads });
+        Self { mailbox: Mailbox::new(WAITING_MAX), context }
     }
 
     /// Handles a peer's offer of a snapshot file. Returns the offset to start from.
@@ -75,7 +75,7 @@ impl SnapshotHandle {
         node: NodeId,
         least: u64,
     ) -> Result<Option<StreamHead>, RequestError> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         raft.trust().check_gives()?;
         if raft.applied_log_id().is_none_or(|applied| applied.index < least) {
             return Err(unavailable(&format!("the node has not applied entry {least}")));
@@ -92,10 +92,10 @@ impl SnapshotHandle {
         node: NodeId,
         request: StreamRead,
     ) -> Result<StreamPiece, RequestError> {
-        self.shared.raft.trust().check_gives()?;
-        let outbox = self.shared.raft.outbox();
+        self.context.raft.trust().check_gives()?;
+        let outbox = self.context.raft.outbox();
         let export = match outbox.source_of(node) {
-            Some(Source::Stream(export)) if export.head().id == request.id => export,
+            Some(OpenSnapshot::Stream(export)) if export.head().id == request.id => export,
             _ => return Err(unavailable("the snapshot is no longer open; open it")),
         };
         let piece = outbox.piece(node, &export, request.from).await;
@@ -118,14 +118,14 @@ impl SnapshotHandle {
 
     /// Returns this node's vote, its applied position, and its partial and open snapshots.
     pub async fn status(&self) -> Result<SnapshotStatus, PeerRefusal> {
-        let raft = &self.shared.raft;
-        let (incoming, loader) = (self.shared.incoming.clone(), raft.state().loader().clone());
+        let raft = &self.context.raft;
+        let (incoming, loader) = (self.context.incoming.clone(), raft.state().loader().clone());
         let (parts, stream) = blocking(move || (parts::list(&incoming), loader.resumable())).await;
         let mut parts =
             parts.map_err(|error| PeerRefusal::Storage { reason: error.to_string() })?;
         // The size only ranks the sources, and a stream is always the latest transfer.
         parts.extend(stream.map(|digest| SnapshotPart { digest, received_bytes: u64::MAX }));
-        let files = raft.outbox().sources().iter().map(Source::name).collect();
+        let files = raft.outbox().sources().iter().map(OpenSnapshot::name).collect();
         Ok(SnapshotStatus { vote: raft.vote_now(), held: raft.applied_log_id(), parts, files })
     }
 
@@ -145,7 +145,7 @@ impl SnapshotHandle {
     /// # Errors
     /// Fails if the node is untrusted, has no state yet, or cannot write the snapshot.
     pub async fn export(&self) -> Result<SnapshotFile, RequestError> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         raft.trust().check_gives()?;
         let applied = raft.applied_log_id().map_or(0, |applied| applied.index);
         self.export_from(applied).await
@@ -153,7 +153,7 @@ impl SnapshotHandle {
 
     /// Like [`export`](Self::export), but streams the state instead of writing a file.
     pub(crate) async fn open_export(&self) -> Result<Export, RequestError> {
-        super::export::open_export(&self.shared.raft).await
+        super::export::open_export(&self.context.raft).await
     }
 
     /// Like [`open_download`](Self::open_download), but streams the state. Returns `None` if the
@@ -162,7 +162,7 @@ impl SnapshotHandle {
         &self,
         deadline: tokio::time::Instant,
     ) -> Result<Option<StreamHead>, RequestError> {
-        self.shared.downloads.open_stream(deadline).await
+        self.context.downloads.open_stream(deadline).await
     }
 
     /// Reads a piece of a client's stream.
@@ -170,13 +170,13 @@ impl SnapshotHandle {
         &self,
         request: StreamRead,
     ) -> Result<StreamPiece, RequestError> {
-        self.shared.downloads.read_stream(request).await
+        self.context.downloads.read_stream(request).await
     }
 
     /// Returns why this node's log does not continue a state that ends at `held`, or `None` if it
     /// does.
     pub async fn log_gap(&self, held: LogId) -> Option<String> {
-        self.shared.raft.continues(held).await.err().map(|gap| gap.to_string())
+        self.context.raft.continues(held).await.err().map(|gap| gap.to_string())
     }
 
     /// Reclaims the unused disk space of the state.
@@ -184,7 +184,7 @@ impl SnapshotHandle {
     /// # Errors
     /// Fails without changing anything if that is not possible now.
     pub async fn defragment(&self) -> Result<Defragmented, RequestError> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         raft.trust().check_gives()?;
         // A problem with the copy says nothing about the state, which is unchanged.
         let refused = |error: DefragmentError| RequestError::Refused { reason: error.to_string() };
@@ -200,7 +200,7 @@ impl SnapshotHandle {
         &self,
         request: SnapshotOpenRequest,
     ) -> Result<SnapshotOpened, RequestError> {
-        self.shared.downloads.open(request, |least| self.export_from(least)).await
+        self.context.downloads.open(request, |least| self.export_from(least)).await
     }
 
     /// Reads a piece of a snapshot that a client has opened.
@@ -212,7 +212,7 @@ impl SnapshotHandle {
         digest: [u8; 32],
         offset_bytes: u64,
     ) -> Result<SnapshotPiece, RequestError> {
-        self.shared.downloads.read(digest, offset_bytes).await
+        self.context.downloads.read(digest, offset_bytes).await
     }
 
     /// Returns a snapshot that a client opened, for a front end that sends it in another format.
@@ -220,18 +220,18 @@ impl SnapshotHandle {
     /// # Errors
     /// Fails if the snapshot is no longer open.
     pub fn download(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
-        self.shared.downloads.opened(digest)
+        self.context.downloads.opened(digest)
     }
 
     /// Releases a snapshot that a client opened at the time `opened`. It stays open for other
     /// clients.
     pub fn close_download(&self, digest: &[u8; 32], opened: tokio::time::Instant) {
-        self.shared.downloads.close(digest, opened);
+        self.context.downloads.close(digest, opened);
     }
 
     /// Waits until the snapshot rate limit allows `bytes` more to be sent.
     pub async fn pace(&self, bytes: usize) {
-        self.shared.raft.outbox().rate_limiter().admit(bytes).await;
+        self.context.raft.outbox().rate_limiter().admit(bytes).await;
     }
 
     fn export_from(&self, least: u64) -> BoxFuture<'static, Result<SnapshotFile, RequestError>> {

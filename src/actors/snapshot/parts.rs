@@ -27,7 +27,8 @@ pub(crate) fn prepare(incoming: &Path, part: &Path, size_bytes: u64) -> io::Resu
     remove_others(part)?;
     let file: File = OpenOptions::new().create(true).append(true).open(part)?;
     let length = file.metadata()?.len();
-    let resume_at = if length == size_bytes { length } else { whole_pieces(length, size_bytes) };
+    let resume_at =
+        if length == size_bytes { length } else { complete_pieces_bytes(length, size_bytes) };
     file.set_len(resume_at)?;
     Ok(resume_at)
 }
@@ -70,7 +71,7 @@ fn parse(hex: &str) -> Option<[u8; 32]> {
     crate::auth::hex::decode(hex.as_bytes())
 }
 
-fn whole_pieces(length: u64, size_bytes: u64) -> u64 {
+fn complete_pieces_bytes(length: u64, size_bytes: u64) -> u64 {
     let piece = SNAPSHOT_CHUNK_BYTES_MAX as u64;
     if length <= size_bytes { length - length % piece } else { 0 }
 }
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_of_ours_are_parts() {
+    fn only_a_hex_digest_is_a_part_name() {
         assert_eq!(parse(&"0f".repeat(32)), Some([0x0f; 32]));
         for name in ["", "0f", &"0g".repeat(32), &"é".repeat(32), &"+1".repeat(32)] {
             assert_eq!(parse(name), None, "{name}");

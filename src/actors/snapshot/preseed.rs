@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::handle::SnapshotHandle;
 use super::sources::{Candidate, order};
-use super::transfer::{UNASKED_MAX, is_over};
-use crate::actors::transfer::Source;
+use super::transfer::{UNPOLLED_MAX, is_over};
+use crate::actors::transfer::OpenSnapshot;
 use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::{
     PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
@@ -27,7 +27,7 @@ const POLL_MAX: Duration = Duration::from_secs(3);
 /// A source that is unreachable for this long is abandoned.
 const SOURCE_LOST_MAX: Duration = Duration::from_secs(10);
 
-const _: () = assert!(SOURCE_LOST_MAX.as_secs() < UNASKED_MAX.as_secs());
+const _: () = assert!(SOURCE_LOST_MAX.as_secs() < UNPOLLED_MAX.as_secs());
 
 /// The node to be seeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,7 +189,7 @@ impl SnapshotHandle {
             return Ok(held);
         }
         if planted(Fault::UnseededLearner) {
-            return self.shared.raft.applied_log_id().ok_or(PreseedError::NotLeader);
+            return self.context.raft.applied_log_id().ok_or(PreseedError::NotLeader);
         }
         let mut last = PreseedError::NotLeader;
         for source in self.sources(target).await {
@@ -209,7 +209,7 @@ impl SnapshotHandle {
     /// Notifies a target that the transfer is cancelled, so that it deletes what it has received.
     /// This is best effort: an unreachable target deletes it at its next start.
     pub async fn abandon_preseed(&self, target: &PreseedTarget) -> Result<(), PeerCallError> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
         connection.snapshot_abandon(POLL_MAX).await
     }
@@ -217,7 +217,7 @@ impl SnapshotHandle {
     /// Returns the last entry of the target's existing state, if this node's log continues it. Such
     /// a state comes from a manually copied directory, or from an earlier leader's snapshot.
     async fn held_by(&self, target: &PreseedTarget) -> Option<LogId> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
         // If the target does not respond now, the source retries.
         let held = connection.snapshot_status(POLL_MAX).await.ok()?.held?;
@@ -233,7 +233,7 @@ impl SnapshotHandle {
 
     /// Returns the possible sources, best first.
     async fn sources(&self, target: &PreseedTarget) -> Vec<Candidate> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         let purged = raft.purged_index();
         let connection = raft.connection(target.node_id, &target.peer_addr);
         // If the target does not respond now, the source retries.
@@ -250,7 +250,7 @@ impl SnapshotHandle {
                 others.push(Candidate { node_id: follower.node_id, peer_addr, files });
             }
         }
-        let files = raft.outbox().sources().iter().map(Source::name).collect();
+        let files = raft.outbox().sources().iter().map(OpenSnapshot::name).collect();
         let leader = Candidate { node_id: raft.node().node_id, peer_addr: None, files };
         order(others, leader, &parts, purged)
     }
@@ -267,11 +267,11 @@ impl SnapshotHandle {
             source_id: source.node_id,
             failure,
         };
-        let mut answered = Instant::now();
+        let mut responded_at = Instant::now();
         loop {
-            match self.ask_source(source, &target, join_id).await? {
+            match self.poll_source(source, &target, join_id).await? {
                 Ok(report) => {
-                    answered = Instant::now();
+                    responded_at = Instant::now();
                     let over = is_over(&report).then(|| report.phase.clone());
                     preseed.advance(source.node_id, report);
                     match over {
@@ -280,7 +280,7 @@ impl SnapshotHandle {
                         _ => {}
                     }
                 }
-                Err(error) if answered.elapsed() > SOURCE_LOST_MAX => {
+                Err(error) if responded_at.elapsed() > SOURCE_LOST_MAX => {
                     return Err(failed(SeedFailure::Source { reason: error.to_string() }));
                 }
                 Err(error) => {
@@ -292,13 +292,13 @@ impl SnapshotHandle {
     }
 
     /// Polls a source once. The first poll starts the transfer.
-    async fn ask_source(
+    async fn poll_source(
         &self,
         source: &Candidate,
         target: &PreseedTarget,
         join_id: u64,
     ) -> Result<Result<SeedReport, PeerCallError>, PreseedError> {
-        let raft = &self.shared.raft;
+        let raft = &self.context.raft;
         let vote = raft.leading_vote().ok_or(PreseedError::NotLeader)?;
         let request = SeedRequest {
             join_id,

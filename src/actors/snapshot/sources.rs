@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn followers_come_before_the_leader_unless_it_alone_can_go_on_with_what_was_begun() {
+    fn followers_are_preferred_unless_only_the_leader_can_resume() {
         let others = vec![node(2, &[]), node(3, &[file(7, 50)])];
         let leader = node(1, &[file(8, 60)]);
         let order = |parts: &[SnapshotPart], purged| {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_gives_no_snapshot_with_entries_of_the_next_one() {
+    fn a_snapshot_of_a_later_term_is_not_sent_with_an_older_vote() {
         let led_by = |term| Vote { term, node_id: 1, committed: true };
         let file = SnapshotName { last_log_id: Some(LogId { term: 2, index: 50 }), ..file(1, 50) };
         assert!(is_newer_than(&file, &led_by(1)));

@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::sources::is_newer_than;
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, SendError, Source};
+use crate::actors::transfer::{INSTALL_MAX, OpenSnapshot, PIECE_MAX, SendError};
 use crate::actors::trust::Duty;
 
 use crate::rpc::peer::{
@@ -35,7 +35,7 @@ use crate::types::{LogId, NodeId, Vote};
 /// The maximum number of concurrent seedings. They share the rate limit.
 const SEEDINGS_MAX: usize = 16;
 /// A seeding is abandoned if it is not polled for this long.
-pub(super) const UNASKED_MAX: Duration = Duration::from_secs(15);
+pub(super) const UNPOLLED_MAX: Duration = Duration::from_secs(15);
 /// The pause after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The timeout of a status request to the target.
@@ -70,7 +70,7 @@ impl Seedings {
             return Err(PeerRefusal::Untrusted { reason: trust.describe() });
         }
         let running = &mut self.running;
-        running.retain(|_, seeding| !seeding.is_forgotten());
+        running.retain(|_, seeding| !seeding.is_abandoned());
         let name = (request.join_id, request.node_id);
         if let Some(seeding) = running.get(&name) {
             let report = seeding.report.borrow().clone();
@@ -83,10 +83,10 @@ impl Seedings {
         if running.len() >= SEEDINGS_MAX {
             return Err(PeerRefusal::Busy);
         }
-        let begun = SeedReport { phase: SeedPhase::Exporting, snapshot: None, sent_bytes: 0 };
-        let (report, reports) = watch::channel(begun.clone());
+        let initial = SeedReport { phase: SeedPhase::Exporting, snapshot: None, sent_bytes: 0 };
+        let (report, reports) = watch::channel(initial.clone());
         let (request, requests) = watch::channel((request, Instant::now()));
-        let work = Work {
+        let work = SeedingTask {
             raft: self.raft.clone(),
             stall_max: self.stall_max,
 
@@ -97,14 +97,14 @@ impl Seedings {
         };
         let _task = AbortOnDropHandle::new(self.tasks.run_job("transfer", work.run()));
         running.insert(name, Seeding { request, report: reports, _task });
-        Ok(begun)
+        Ok(initial)
     }
 }
 
 impl Seeding {
     /// Returns whether the leader has stopped polling for the report.
-    fn is_forgotten(&self) -> bool {
-        self.request.borrow().1.elapsed() > UNASKED_MAX * 4
+    fn is_abandoned(&self) -> bool {
+        self.request.borrow().1.elapsed() > UNPOLLED_MAX * 4
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) fn is_over(report: &SeedReport) -> bool {
 }
 
 /// The task of one seeding.
-struct Work {
+struct SeedingTask {
     raft: RaftSnapshots,
     stall_max: Duration,
 
@@ -124,19 +124,19 @@ struct Work {
 }
 
 /// The reason why an attempt failed.
-enum TryError {
+enum AttemptError {
     /// A retry may succeed.
-    Again(String),
+    Transient(String),
     /// A retry would fail too.
     Final(SeedFailure),
 }
 
-impl Work {
+impl SeedingTask {
     async fn run(mut self) {
         let requests = self.requests.clone();
         let outcome = tokio::select! {
             outcome = self.seed() => outcome,
-            () = unasked(requests) => {
+            () = until_unpolled(requests) => {
                 Err(SeedFailure::Source { reason: "the leader no longer asks for it".to_owned() })
             }
         };
@@ -156,20 +156,20 @@ impl Work {
 
     /// Retries until the target has a state that the leader's log continues.
     async fn seed(&mut self) -> Result<LogId, SeedFailure> {
-        let (mut seen, mut moved) = ((0, 0), Instant::now());
+        let (mut seen, mut progressed_at) = ((0, 0), Instant::now());
         loop {
             let reason = match self.attempt().await {
                 Ok(held) => return Ok(held),
-                Err(TryError::Final(failure)) => return Err(failure),
-                Err(TryError::Again(reason)) => reason,
+                Err(AttemptError::Final(failure)) => return Err(failure),
+                Err(AttemptError::Transient(reason)) => reason,
             };
             tracing::debug!(reason, "giving a snapshot is tried again");
             // Time spent exporting a snapshot does not count as a stall of the target.
             let seen_now = (self.exports, self.report.borrow().sent_bytes);
             if seen_now != seen {
-                (seen, moved) = (seen_now, Instant::now());
+                (seen, progressed_at) = (seen_now, Instant::now());
             }
-            if moved.elapsed() > self.stall_max {
+            if progressed_at.elapsed() > self.stall_max {
                 let seconds = self.stall_max.as_secs();
                 return Err(SeedFailure::Stalled { seconds, reason });
             }
@@ -177,10 +177,10 @@ impl Work {
         }
     }
 
-    async fn attempt(&mut self) -> Result<LogId, TryError> {
+    async fn attempt(&mut self) -> Result<LogId, AttemptError> {
         let request = self.request();
         let target = self.raft.connection(request.node_id, &request.peer_addr);
-        let status = target.snapshot_status(STATUS_MAX).await.map_err(try_error)?;
+        let status = target.snapshot_status(STATUS_MAX).await.map_err(attempt_error)?;
         if let Some(held) = self.usable(&status, request.purged_index).await {
             return Ok(held);
         }
@@ -188,13 +188,14 @@ impl Work {
         // Check after opening it, so that the comparison covers everything in it. If the other
         // members disagree, another source may have the state that they agree on.
         let agrees = self.raft.check_agrees().await;
-        agrees
-            .map_err(|error| TryError::Final(SeedFailure::Source { reason: error.to_string() }))?;
+        agrees.map_err(|error| {
+            AttemptError::Final(SeedFailure::Source { reason: error.to_string() })
+        })?;
         // Read the vote again, because another leader may have polled during the export.
         let vote = self.request().vote;
         if is_newer_than(&source.name(), &vote) {
             let reason = "the leader that asked has been replaced; the next one will ask";
-            return Err(TryError::Again(reason.to_owned()));
+            return Err(AttemptError::Transient(reason.to_owned()));
         }
         self.report.send_modify(|report| {
             report.phase = SeedPhase::Transferring;
@@ -204,25 +205,27 @@ impl Work {
         self.raft.outbox().settle(request.node_id, &sent);
         if let Err(error) = sent.map_err(send_error) {
             // The file may be corrupt, in which case another one is written.
-            if let (TryError::Final(_), Some(file)) = (&error, source.file())
+            if let (AttemptError::Final(_), Some(file)) = (&error, source.file())
                 && !self.raft.state().check_snapshot(file).await
             {
-                return Err(TryError::Again("the snapshot was damaged".to_owned()));
+                return Err(AttemptError::Transient("the snapshot was damaged".to_owned()));
             }
             return Err(error);
         }
         // Query the target again, because the leader may have purged more entries in the meantime.
-        let status = target.snapshot_status(STATUS_MAX).await.map_err(try_error)?;
+        let status = target.snapshot_status(STATUS_MAX).await.map_err(attempt_error)?;
         let purged = self.request().purged_index;
         self.usable(&status, purged).await.ok_or_else(|| {
-            TryError::Again("the leader's log lost entries while they were needed".to_owned())
+            AttemptError::Transient(
+                "the leader's log lost entries while they were needed".to_owned(),
+            )
         })
     }
 
     async fn transfer(
         &self,
         target: &PeerConnection,
-        source: &Source,
+        source: &OpenSnapshot,
         vote: Vote,
     ) -> Result<(), SendError> {
         let sent = |bytes| self.report.send_modify(|report| report.sent_bytes = bytes);
@@ -245,10 +248,10 @@ impl Work {
         &mut self,
         target: &PeerConnection,
         purged: Option<u64>,
-    ) -> Result<Source, TryError> {
+    ) -> Result<OpenSnapshot, AttemptError> {
         let applied = self.raft.applied_log_id().map_or(0, |log_id| log_id.index);
         if let Some(purged) = purged.filter(|purged| applied < *purged) {
-            return Err(TryError::Final(SeedFailure::SourceBehind { applied, purged }));
+            return Err(AttemptError::Final(SeedFailure::SourceBehind { applied, purged }));
         }
 
         let source = Box::pin(self.raft.outbox().open(target, purged.unwrap_or(0)))
@@ -257,7 +260,7 @@ impl Work {
         self.exports += u32::from(self.sending.replace(source.name()) != self.sending);
         if self.exports > EXPORTS_MAX {
             let reason = "the log went away under each snapshot; raise raft.log_bytes_max";
-            return Err(TryError::Final(SeedFailure::Source { reason: reason.to_owned() }));
+            return Err(AttemptError::Final(SeedFailure::Source { reason: reason.to_owned() }));
         }
         Ok(source)
     }
@@ -282,9 +285,9 @@ impl Work {
 }
 
 /// Waits until the leader has not polled for too long.
-async fn unasked(requests: watch::Receiver<(SeedRequest, Instant)>) {
+async fn until_unpolled(requests: watch::Receiver<(SeedRequest, Instant)>) {
     loop {
-        let gives_up = requests.borrow().1 + UNASKED_MAX;
+        let gives_up = requests.borrow().1 + UNPOLLED_MAX;
         if gives_up <= Instant::now() {
             return;
         }
@@ -292,25 +295,29 @@ async fn unasked(requests: watch::Receiver<(SeedRequest, Instant)>) {
     }
 }
 
-fn send_error(error: SendError) -> TryError {
+fn send_error(error: SendError) -> AttemptError {
     match error {
-        SendError::Call(error) => try_error(error),
-        SendError::Export(StorageError::ExportOutdated) => TryError::Again(error.to_string()),
-        SendError::Export(_) => TryError::Final(SeedFailure::Export { reason: error.to_string() }),
+        SendError::Call(error) => attempt_error(error),
+        SendError::Export(StorageError::ExportOutdated) => {
+            AttemptError::Transient(error.to_string())
+        }
+        SendError::Export(_) => {
+            AttemptError::Final(SeedFailure::Export { reason: error.to_string() })
+        }
     }
 }
 
 /// Classifies a failed request to the target as transient or permanent.
-fn try_error(error: PeerCallError) -> TryError {
+fn attempt_error(error: PeerCallError) -> AttemptError {
     match error {
         PeerCallError::Refused(PeerRefusal::StaleVote { known }) => {
-            TryError::Final(SeedFailure::StaleVote { term: known.term })
+            AttemptError::Final(SeedFailure::StaleVote { term: known.term })
         }
         PeerCallError::Refused(PeerRefusal::Storage { reason }) => {
-            TryError::Final(SeedFailure::TargetStorage { reason })
+            AttemptError::Final(SeedFailure::TargetStorage { reason })
         }
         PeerCallError::Refused(PeerRefusal::Invalid { reason }) => {
-            TryError::Final(SeedFailure::TargetRefused { reason })
+            AttemptError::Final(SeedFailure::TargetRefused { reason })
         }
         PeerCallError::Refused(
             PeerRefusal::Busy
@@ -320,7 +327,7 @@ fn try_error(error: PeerCallError) -> TryError {
         )
         | PeerCallError::Unreachable { .. }
         | PeerCallError::Lost { .. }
-        | PeerCallError::Request(_) => TryError::Again(error.to_string()),
+        | PeerCallError::Request(_) => AttemptError::Transient(error.to_string()),
     }
 }
 

@@ -282,7 +282,7 @@ impl SupervisorState {
         args.tasks.of(child.name).cancel();
         handles.health.failed(child.name, &reason);
         let budget = self.budgets.entry(child.name);
-        let budget = budget.or_insert_with(|| RestartBudget::new(RestartPolicy::USUAL));
+        let budget = budget.or_insert_with(|| RestartBudget::new(RestartPolicy::DEFAULT));
         match budget.failed(clock::monotonic()) {
             Decision::RestartAfter(pause) => {
                 let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);

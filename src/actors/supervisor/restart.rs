@@ -18,7 +18,7 @@ pub(super) struct RestartPolicy {
 
 impl RestartPolicy {
     /// The policy for an actor that recovers everything it needs from the replicated state.
-    pub(super) const USUAL: Self = Self {
+    pub(super) const DEFAULT: Self = Self {
         failures_max: 5,
         window: Duration::from_secs(60),
         pause_first: Duration::from_millis(50),
@@ -66,10 +66,10 @@ impl RestartBudget {
 mod tests {
     use super::*;
 
-    const POLICY: RestartPolicy = RestartPolicy::USUAL;
+    const POLICY: RestartPolicy = RestartPolicy::DEFAULT;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_then_the_budget_ends() {
+    fn the_backoff_doubles_until_the_budget_is_exhausted() {
         let mut budget = RestartBudget::new(POLICY);
         let now = crate::clock::monotonic();
         let pauses: Vec<_> = (0..POLICY.failures_max).map(|_| budget.failed(now)).collect();

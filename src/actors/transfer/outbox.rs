@@ -29,12 +29,12 @@ const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// An open snapshot.
 #[derive(Clone)]
-pub enum Source {
+pub enum OpenSnapshot {
     Stream(Arc<Export>),
     File(SnapshotFile),
 }
 
-impl Source {
+impl OpenSnapshot {
     pub fn header(&self) -> &SnapshotHeader {
         match self {
             Self::Stream(export) => export.header(),
@@ -76,7 +76,7 @@ pub struct Outbox {
 
 struct Entry {
     /// `None` after a stream has failed, so that the next attempt uses a file.
-    source: Option<Source>,
+    source: Option<OpenSnapshot>,
     used: Instant,
 }
 
@@ -91,29 +91,33 @@ impl Outbox {
     }
 
     /// Returns the open snapshots.
-    pub fn sources(&self) -> Vec<Source> {
+    pub fn sources(&self) -> Vec<OpenSnapshot> {
         self.open.lock().values().filter_map(|entry| entry.source.clone()).collect()
     }
 
     /// Returns the snapshot that is open for a node.
-    pub fn source_of(&self, node: NodeId) -> Option<Source> {
+    pub fn source_of(&self, node: NodeId) -> Option<OpenSnapshot> {
         self.open.lock().get(&node)?.source.clone()
     }
 
     /// Returns the snapshot that is open for `target` if it includes the entry `least`. Otherwise
     /// opens a new one.
-    pub async fn open(&self, target: &PeerConnection, least: u64) -> Result<Source, SendError> {
+    pub async fn open(
+        &self,
+        target: &PeerConnection,
+        least: u64,
+    ) -> Result<OpenSnapshot, SendError> {
         let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_MAX).await?);
         crash_point("seeding.before_export");
         if has_streams && let Some(export) = self.open_stream(node, least).await? {
-            return Ok(Source::Stream(export));
+            return Ok(OpenSnapshot::Stream(export));
         }
         let file = match self.source_of(node) {
-            Some(Source::File(file)) if contains(file.header(), least) => file,
+            Some(OpenSnapshot::File(file)) if contains(file.header(), least) => file,
             _ => self.state.export(|file| contains(file.header(), least)).await?,
         };
-        self.keep(node, Some(Source::File(file.clone())));
-        Ok(Source::File(file))
+        self.keep(node, Some(OpenSnapshot::File(file.clone())));
+        Ok(OpenSnapshot::File(file))
     }
 
     /// Like [`open`](Self::open), for a node that supports streams. Returns `None` if it needs a
@@ -125,13 +129,13 @@ impl Outbox {
     ) -> Result<Option<Arc<Export>>, StorageError> {
         let open = self.open.lock().get(&node).map(|entry| entry.source.clone());
         let export = match open {
-            Some(Some(Source::Stream(export))) if contains(export.header(), least) => {
+            Some(Some(OpenSnapshot::Stream(export))) if contains(export.header(), least) => {
                 return Ok(Some(export));
             }
-            None | Some(Some(Source::Stream(_))) => Arc::new(self.state.open_export().await?),
-            Some(None | Some(Source::File(_))) => return Ok(None),
+            None | Some(Some(OpenSnapshot::Stream(_))) => Arc::new(self.state.open_export().await?),
+            Some(None | Some(OpenSnapshot::File(_))) => return Ok(None),
         };
-        self.keep(node, Some(Source::Stream(Arc::clone(&export))));
+        self.keep(node, Some(OpenSnapshot::Stream(Arc::clone(&export))));
         Ok(Some(export))
     }
 
@@ -156,14 +160,14 @@ impl Outbox {
     pub async fn send(
         &self,
         target: &PeerConnection,
-        source: &Source,
+        source: &OpenSnapshot,
         vote: Vote,
         sent: &(dyn Fn(u64) + Sync),
     ) -> Result<(), SendError> {
         let node = target.node_id();
         let export = match source {
-            Source::Stream(export) => export,
-            Source::File(file) => {
+            OpenSnapshot::Stream(export) => export,
+            OpenSnapshot::File(file) => {
                 let sent = |bytes| {
                     self.touch(node);
                     sent(bytes);
@@ -210,7 +214,7 @@ impl Outbox {
         self.open.lock().retain(|_, entry| entry.used.elapsed() < IDLE_MAX);
     }
 
-    fn keep(&self, node: NodeId, source: Option<Source>) {
+    fn keep(&self, node: NodeId, source: Option<OpenSnapshot>) {
         self.open.lock().insert(node, Entry { source, used: Instant::now() });
     }
 

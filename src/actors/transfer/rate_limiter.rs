@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bytes_follow_each_other_at_the_rate_and_pauses_are_not_saved_up() {
+    async fn bytes_are_paced_and_idle_time_earns_no_burst() {
         let rate_limiter = RateLimiter::new(1_000);
         let admit = |bytes| waited_ms(&rate_limiter, bytes);
         assert_eq!(tokio::join!(admit(500), admit(500), admit(1)), (0, 500, 1_000));

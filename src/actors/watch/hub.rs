@@ -19,8 +19,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::index::WatchIndex;
+use super::liveness::Trouble;
 use super::one_watch::{ReadyWatches, Watch};
-use super::pulse::Trouble;
 use super::recent::{REVISION_BYTES_MAX, RecentEvents, RevisionEvents, bytes_of};
 use crate::machine::StateView as _;
 use crate::storage::StorageError;
@@ -33,13 +33,13 @@ const FEED_BYTES: usize = 1 << 20;
 /// The watches of one node. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct WatchHub {
-    shared: Arc<Shared>,
+    inner: Arc<HubInner>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct HubInner {
     state: Mutex<HubState>,
-    trouble: watch::Sender<Option<Trouble>>,
+    fault: watch::Sender<Option<Trouble>>,
     first_added: Notify,
 }
 
@@ -50,44 +50,44 @@ struct HubState {
     /// The last main revision that was dispatched to the watches.
     seen: u64,
     /// Whether the next revision is a large one that is being dispatched in parts.
-    is_in_long: bool,
+    is_in_large: bool,
 }
 
 impl WatchHub {
     fn state(&self) -> MutexGuard<'_, HubState> {
-        self.shared.state.lock()
+        self.inner.state.lock()
     }
 
     /// Closes every stream, because the node is stopping.
     pub fn close(&self) {
-        self.shared.trouble.send_replace(Some(Trouble::Stopping));
+        self.inner.fault.send_replace(Some(Trouble::Stopping));
     }
 
     /// Subscribes to the node's faults. The node checks for them as long as there is a subscriber.
     pub(crate) fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
-        self.shared.trouble.subscribe()
+        self.inner.fault.subscribe()
     }
 
     /// Returns whether a liveness check is needed: a stream could be affected by a fault, or a
     /// fault may have cleared.
-    pub(super) fn needs_pulse(&self) -> bool {
-        let trouble = *self.shared.trouble.borrow();
-        match trouble {
-            Some(trouble) => trouble != Trouble::Stopping,
-            None => self.shared.trouble.receiver_count() > 0 || self.watches() > 0,
+    pub(super) fn needs_liveness_check(&self) -> bool {
+        let fault = *self.inner.fault.borrow();
+        match fault {
+            Some(fault) => fault != Trouble::Stopping,
+            None => self.inner.fault.receiver_count() > 0 || self.watches() > 0,
         }
     }
 
     /// Publishes the current fault, or its absence. Returns whether that is a change.
-    pub(super) fn report(&self, trouble: Option<Trouble>) -> bool {
-        self.shared.trouble.send_if_modified(|known| {
-            *known != Some(Trouble::Stopping) && std::mem::replace(known, trouble) != trouble
+    pub(super) fn report(&self, fault: Option<Trouble>) -> bool {
+        self.inner.fault.send_if_modified(|known| {
+            *known != Some(Trouble::Stopping) && std::mem::replace(known, fault) != fault
         })
     }
 
     /// Waits until an empty hub gets its first watch. Only one task may wait here.
     pub(super) async fn first_added(&self) {
-        self.shared.first_added.notified().await;
+        self.inner.first_added.notified().await;
     }
 
     /// Returns the number of watches.
@@ -134,16 +134,16 @@ impl WatchHub {
         ready: Arc<ReadyWatches>,
     ) -> Result<Arc<Watch>, WatchEnd> {
         let mut state = self.state();
-        state.index.check_room(&create.range, &ready.user)?;
+        state.index.check_quota(&create.range, &ready.user)?;
         let start = create.start_revision;
         let watch = Watch::new(create, ready);
         // It may already have missed part of a large revision.
-        if start <= state.seen + u64::from(state.is_in_long) {
+        if start <= state.seen + u64::from(state.is_in_large) {
             watch.fall_behind(Revision::new(start, 0));
         }
         state.index.add(Arc::clone(&watch));
         if state.index.len() == 1 {
-            self.shared.first_added.notify_one();
+            self.inner.first_added.notify_one();
         }
         Ok(watch)
     }
@@ -163,7 +163,7 @@ impl WatchHub {
         let state = self.state();
         if to < state.seen {
             watch.stay_ready();
-        } else if !state.is_in_long {
+        } else if !state.is_in_large {
             watch.catch_up();
         }
         // Otherwise it may have missed part of a large revision. It is woken when that is complete.
@@ -205,16 +205,16 @@ impl WatchHub {
             let page = view.events(from, to, FEED_BYTES)?;
             for (at, event) in page.events {
                 if at.main > revision.main {
-                    self.see(std::mem::replace(&mut revision, OneRevision::new(at.main)));
+                    self.dispatch(std::mem::replace(&mut revision, OneRevision::new(at.main)));
                 }
                 revision.bytes += bytes_of(std::slice::from_ref(&event));
                 revision.events.push(event);
                 if revision.bytes > REVISION_BYTES_MAX {
                     // The revision is too large to cache, so each watch reads it from the history.
                     let mut state = self.state();
-                    state.is_in_long = true;
+                    state.is_in_large = true;
                     mark(&state.index, revision.main, &revision.events);
-                    (revision.is_long, revision.bytes) = (true, 0);
+                    (revision.is_large, revision.bytes) = (true, 0);
                     revision.events.clear();
                 }
             }
@@ -226,14 +226,14 @@ impl WatchHub {
                 return Ok(false);
             }
         }
-        self.see(revision);
+        self.dispatch(revision);
         self.finish(to);
         Ok(true)
     }
 
     /// Marks the watches that a revision affects, and caches its events for them.
-    fn see(&self, OneRevision { main, events, is_long, .. }: OneRevision) {
-        if events.is_empty() && !is_long {
+    fn dispatch(&self, OneRevision { main, events, is_large, .. }: OneRevision) {
+        if events.is_empty() && !is_large {
             return;
         }
         let mut state = self.state();
@@ -242,7 +242,7 @@ impl WatchHub {
             return;
         }
         mark(&state.index, main, &events);
-        if !is_long {
+        if !is_large {
             state.recent.push(main, events.into());
         }
         state.pass(main);
@@ -266,7 +266,7 @@ impl HubState {
     /// Records that everything up to main revision `to` has been dispatched.
     fn pass(&mut self, to: u64) {
         self.seen = self.seen.max(to);
-        if std::mem::take(&mut self.is_in_long) {
+        if std::mem::take(&mut self.is_in_large) {
             self.index.visit_all(&mut |watch| {
                 if watch.behind().is_some() {
                     watch.stay_ready();
@@ -282,12 +282,12 @@ struct OneRevision {
     events: Vec<Event>,
     bytes: usize,
     /// Whether some events were dropped because the revision is too large.
-    is_long: bool,
+    is_large: bool,
 }
 
 impl OneRevision {
     fn new(main: u64) -> Self {
-        Self { main, events: Vec::new(), bytes: 0, is_long: false }
+        Self { main, events: Vec::new(), bytes: 0, is_large: false }
     }
 }
 
@@ -303,15 +303,15 @@ mod tests {
     use crate::types::KeyRange;
 
     #[test]
-    fn a_watch_sleeps_while_a_long_revision_is_on_its_way() {
+    fn a_watch_sleeps_while_a_large_revision_is_dispatched() {
         let (hub, ready) = (WatchHub::default(), Arc::<ReadyWatches>::default());
         let create = CreateWatch { start_revision: 1, ..CreateWatch::new(1, KeyRange::all()) };
-        hub.state().is_in_long = true;
+        hub.state().is_in_large = true;
         let watch = hub.add(create, Arc::clone(&ready)).unwrap();
         assert!(ready.take().is_some(), "it may have missed a part");
         hub.catch_up(&watch, 0);
         assert!(ready.is_empty(), "there is nothing to read yet");
-        hub.see(OneRevision { is_long: true, ..OneRevision::new(1) });
+        hub.dispatch(OneRevision { is_large: true, ..OneRevision::new(1) });
         assert!(ready.take().is_some() && watch.behind().is_some());
         hub.catch_up(&watch, 1);
         assert!(ready.is_empty() && watch.behind().is_none());

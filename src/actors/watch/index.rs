@@ -52,7 +52,7 @@ impl WatchIndex {
     }
 
     /// Rejects a watch on this range if it would exceed a quota.
-    pub(super) fn check_room(&self, range: &KeyRange, user: &Principal) -> Result<(), WatchEnd> {
+    pub(super) fn check_quota(&self, range: &KeyRange, user: &Principal) -> Result<(), WatchEnd> {
         self.quota.check(user, matches!(shape(range), Shape::Other(_)))
     }
 
@@ -110,19 +110,19 @@ fn take(watches: &mut HashMap<Bytes, Vec<Arc<Watch>>>, key: &Bytes, watch: &Arc<
 }
 
 fn put(watches: &mut Vec<Arc<Watch>>, watch: Arc<Watch>) {
-    watch.place.store(watches.len(), Ordering::Relaxed);
+    watch.slot.store(watches.len(), Ordering::Relaxed);
     watches.push(watch);
 }
 
 /// Removes a watch from its list in constant time, because one key may have a million watches.
 fn take_from(watches: &mut Vec<Arc<Watch>>, watch: &Arc<Watch>) -> bool {
-    let place = watch.place.load(Ordering::Relaxed);
-    if !watches.get(place).is_some_and(|known| Arc::ptr_eq(known, watch)) {
+    let slot = watch.slot.load(Ordering::Relaxed);
+    if !watches.get(slot).is_some_and(|known| Arc::ptr_eq(known, watch)) {
         return false;
     }
-    watches.swap_remove(place);
-    if let Some(moved) = watches.get(place) {
-        moved.place.store(place, Ordering::Relaxed);
+    watches.swap_remove(slot);
+    if let Some(moved) = watches.get(slot) {
+        moved.slot.store(slot, Ordering::Relaxed);
     }
     true
 }
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn watches_of_one_key_leave_in_any_order() {
+    fn watches_of_one_key_can_be_removed_in_any_order() {
         let mut index = WatchIndex::default();
         let watches: Vec<_> = (0..8).map(|id| watch(id, KeyRange::single("k"))).collect();
         watches.iter().for_each(|watch| index.add(watch.clone()));

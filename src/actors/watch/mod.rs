@@ -7,8 +7,8 @@
 
 mod hub;
 mod index;
+mod liveness;
 mod one_watch;
-mod pulse;
 mod quota;
 mod recent;
 
@@ -18,8 +18,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::sleep;
 
 pub use hub::WatchHub;
+pub use liveness::Trouble;
 pub(crate) use one_watch::{ReadyWatches, Watch};
-pub use pulse::Trouble;
 
 use super::raft::RaftHandle;
 use crate::runtime::{Tasks, blocking};
@@ -29,7 +29,7 @@ use crate::types::RequestError;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// This many recent revisions are certainly in memory, so a page of them can be read inline.
-const READ_HERE_MAX: u64 = 4_096;
+const INLINE_READ_MAX: u64 = 4_096;
 
 /// The messages of the watch actor. Only tests send any.
 pub enum WatchMessage {
@@ -62,7 +62,7 @@ impl Actor for WatchActor {
         _myself: ActorRef<WatchMessage>,
         args: WatchArgs,
     ) -> Result<(), ActorProcessingErr> {
-        args.tasks.run_loop("pulse", pulse::check(args.raft.clone(), args.hub.clone()));
+        args.tasks.run_loop("pulse", liveness::check(args.raft.clone(), args.hub.clone()));
         args.tasks.run_loop("feed", feed(args.raft, args.hub));
         Ok(())
     }
@@ -120,7 +120,7 @@ async fn feed_once(raft: &RaftHandle, hub: &WatchHub, settled: u64) -> Result<()
         }
     };
     // One page is cheap enough to read inline, but a revision may have a million changes.
-    if settled.saturating_sub(hub.seen()) <= READ_HERE_MAX && read(1)()? {
+    if settled.saturating_sub(hub.seen()) <= INLINE_READ_MAX && read(1)()? {
         return Ok(());
     }
     blocking(read(usize::MAX)).await.map(drop)

@@ -14,7 +14,7 @@ use crate::types::{CreateWatch, KeyRange, Principal, Revision, WatchId};
 
 /// The ready queue is cleared of closed watches when it exceeds twice the number of open watches by
 /// this many.
-const ENDED_MAX: usize = 1_024;
+const CLOSED_MAX: usize = 1_024;
 
 /// How many revisions a watch records before it falls back to reading the history.
 const TOUCHED_MAX: usize = 256;
@@ -27,7 +27,7 @@ pub(crate) struct Watch {
     pub(crate) skip_puts: bool,
     pub(crate) skip_deletes: bool,
     /// Its position in its list in the index. Only the index changes it.
-    pub(super) place: AtomicUsize,
+    pub(super) slot: AtomicUsize,
     /// The compact revision when the watch was created. Later compactions do not cancel it while
     /// the history is still stored.
     pub(crate) compacted_at_start: AtomicU64,
@@ -86,7 +86,7 @@ impl ReadyWatches {
     /// of open watches.
     pub(crate) fn forget_ended(&self, watches: usize, is_known: impl Fn(&Arc<Watch>) -> bool) {
         let mut queue = self.queue.lock();
-        if queue.len() > 2 * watches + ENDED_MAX {
+        if queue.len() > 2 * watches + CLOSED_MAX {
             queue.retain(is_known);
         }
     }
@@ -104,14 +104,14 @@ impl Watch {
         let CreateWatch { id, range, start_revision, prev_kv, skip_puts, skip_deletes } = create;
         let position = Position::Touched(VecDeque::new());
         let progress = Mutex::new(Progress { position, start: start_revision, is_queued: false });
-        let place = AtomicUsize::new(0);
+        let slot = AtomicUsize::new(0);
         Arc::new(Self {
             id,
             range,
             prev_kv,
             skip_puts,
             skip_deletes,
-            place,
+            slot,
             compacted_at_start: AtomicU64::new(u64::MAX),
             progress,
             ready,
@@ -214,18 +214,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn watches_that_end_without_being_heard_take_no_room() {
+    fn closed_watches_do_not_accumulate_in_the_ready_queue() {
         let ready = Arc::new(ReadyWatches::default());
-        for _ in 0..10 * ENDED_MAX {
+        for _ in 0..10 * CLOSED_MAX {
             let create = CreateWatch { start_revision: 1, ..CreateWatch::new(1, KeyRange::all()) };
             Watch::new(create, Arc::clone(&ready)).touch(1);
             ready.forget_ended(0, |_| false);
         }
-        assert!(ready.queue.lock().len() <= ENDED_MAX);
+        assert!(ready.queue.lock().len() <= CLOSED_MAX);
     }
 
     #[test]
-    fn a_watch_that_is_not_read_remembers_where_it_was_and_no_more() {
+    fn an_unread_watch_keeps_only_its_position() {
         let ready = Arc::new(ReadyWatches::default());
         let create = CreateWatch { start_revision: 5, ..CreateWatch::new(1, KeyRange::all()) };
         let watch = Watch::new(create, Arc::clone(&ready));

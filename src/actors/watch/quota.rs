@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_user_leaves_room_for_others() {
+    fn one_user_cannot_exhaust_the_quota() {
         let [ann, bob] = ["ann", "bob"].map(|name| Principal(name.to_owned()));
         let mut quota = WatchQuota::default();
         for _ in 0..OTHER_RANGES_PER_USER_MAX {

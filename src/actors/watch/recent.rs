@@ -46,8 +46,8 @@ impl RecentEvents {
 
     /// Returns the events of a revision, if they are still cached.
     pub(super) fn get(&self, revision: u64) -> Option<RevisionEvents> {
-        let place = self.revisions.binary_search_by_key(&revision, |(known, _)| *known).ok()?;
-        Some(Arc::clone(&self.revisions[place].1))
+        let position = self.revisions.binary_search_by_key(&revision, |(known, _)| *known).ok()?;
+        Some(Arc::clone(&self.revisions[position].1))
     }
 
     /// Evicts everything.
@@ -64,7 +64,7 @@ mod tests {
     use crate::types::Revision;
 
     #[test]
-    fn the_oldest_go_first_and_the_bytes_are_bounded() {
+    fn the_cache_is_bounded_and_evicts_the_oldest_first() {
         let mut recent = RecentEvents::default();
         for revision in 1..=64 {
             let kind = EventKind::Delete { revision: Revision::new(revision, 0) };

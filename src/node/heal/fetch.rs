@@ -24,13 +24,13 @@ const CALL_MAX: Duration = Duration::from_secs(15);
 /// The interval for polling a peer that is still writing a snapshot.
 const WRITING_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of such polls.
-const WRITING_ASKED_MAX: u32 = 3_000;
+const WRITING_POLLS_MAX: u32 = 3_000;
 /// How often a piece is retried. Retrying is worthwhile because the next peer would have to start
 /// from the beginning.
 const RETRIES_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A transfer fails after this many corrupt pieces.
-const DAMAGED_MAX: u32 = 3;
+const CORRUPT_PIECES_MAX: u32 = 3;
 
 /// The reason why no snapshot was fetched from a peer.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub(super) enum FetchError {
     Behind { applied: u64, least: u64 },
     /// The received data does not match its checksums.
     #[error("what it sends arrives damaged")]
-    Damaged,
+    Corrupt,
     /// The peer's state differs from that of the other members.
     #[error("other members held another state after its last entry")]
     Contradicted,
@@ -62,13 +62,13 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
     directory: &DataDir,
     loader: &Loader,
     least: Option<u64>,
-    is_held: impl FnOnce(&SnapshotHeader) -> F,
+    is_confirmed: impl FnOnce(&SnapshotHeader) -> F,
 ) -> Result<Prepared, FetchError> {
     if peer.has_streams(CALL_MAX).await?
         && let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_MAX).await?
     {
         discard(directory);
-        if !is_held(&loader.header(&head)?).await {
+        if !is_confirmed(&loader.header(&head)?).await {
             return Err(FetchError::Contradicted);
         }
         remove_unused_states(directory)?;
@@ -78,7 +78,7 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
     let file = fetch_file(peer, directory, least).await?;
     // The open file stays readable.
     discard(directory);
-    if !is_held(file.header()).await {
+    if !is_confirmed(file.header()).await {
         return Err(FetchError::Contradicted);
     }
     remove_unused_states(directory)?;
@@ -117,7 +117,7 @@ async fn fetch_file(
     least: Option<u64>,
 ) -> Result<SnapshotFile, FetchError> {
     let incoming = directory.incoming_path();
-    let info = open(peer, begun(&incoming)).await?;
+    let info = open(peer, resumable_digest(&incoming)).await?;
     let applied = info.last_log_id.map_or(0, |last| last.index);
     if let Some(least) = least.filter(|least| *least > applied) {
         // Otherwise the next attempt would resume the same snapshot.
@@ -131,7 +131,7 @@ async fn fetch_file(
         Ok(file) if file.digest() == info.digest => Ok(file),
         _ => {
             discard(directory);
-            Err(FetchError::Damaged)
+            Err(FetchError::Corrupt)
         }
     }
 }
@@ -144,14 +144,14 @@ fn discard(directory: &DataDir) {
 }
 
 /// Returns the digest of the largest partly received snapshot, if there is one.
-fn begun(incoming: &Path) -> Option<[u8; 32]> {
+fn resumable_digest(incoming: &Path) -> Option<[u8; 32]> {
     let parts = parts::list(incoming).ok()?.into_iter();
     parts.max_by_key(|part| part.received_bytes).map(|part| part.digest)
 }
 
 async fn open(peer: &PeerConnection, resume: Option<[u8; 32]>) -> Result<SnapshotInfo, FetchError> {
     let mut request = SnapshotOpenRequest { resume, least_index: None };
-    for _ in 0..WRITING_ASKED_MAX {
+    for _ in 0..WRITING_POLLS_MAX {
         match peer.snapshot_open(request, CALL_MAX).await? {
             SnapshotOpened::Ready(info) => return Ok(info),
             SnapshotOpened::Writing { least_index } => {
@@ -173,15 +173,15 @@ async fn receive(
     let failed = |source| FetchError::Disk(StorageError::io("receive a snapshot in", path, source));
     let mut offset_bytes = parts::prepare(incoming, path, info.size_bytes).map_err(failed)?;
     let mut file = OpenOptions::new().append(true).open(path).map_err(failed)?;
-    let mut damaged = 0;
+    let mut corrupt_pieces = 0;
     while offset_bytes < info.size_bytes {
         let request = SnapshotReadRequest { digest: info.digest, offset_bytes };
         let piece = peer.snapshot_read(request, CALL_MAX).await?;
         let fits = offset_bytes.saturating_add(piece.bytes.len() as u64) <= info.size_bytes;
         if piece.bytes.is_empty() || !fits || crc32fast::hash(&piece.bytes) != piece.checksum {
-            damaged += 1;
-            if damaged == DAMAGED_MAX {
-                return Err(FetchError::Damaged);
+            corrupt_pieces += 1;
+            if corrupt_pieces == CORRUPT_PIECES_MAX {
+                return Err(FetchError::Corrupt);
             }
             continue;
         }
@@ -197,15 +197,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interrupted_transfer_is_continued_with_the_file_of_which_most_is_there() {
+    fn an_interrupted_transfer_resumes_the_largest_partial_file() {
         let directory = tempfile::tempdir().unwrap();
         let incoming = directory.path().join("incoming");
-        assert_eq!(begun(&incoming), None);
+        assert_eq!(resumable_digest(&incoming), None);
         for (digest, bytes) in [([1; 32], 10), ([2; 32], 30)] {
             let path = parts::path(&incoming, &digest);
             parts::prepare(&incoming, &path, 100).unwrap();
             std::fs::write(path, vec![0; bytes]).unwrap();
         }
-        assert_eq!(begun(&incoming), Some([2; 32]));
+        assert_eq!(resumable_digest(&incoming), Some([2; 32]));
     }
 }

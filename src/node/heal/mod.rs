@@ -60,7 +60,7 @@ struct Repair<'a> {
     loader: Loader,
     fetched: Option<Prepared>,
     /// The last logged failure of each peer. A repeated failure is not logged again.
-    said: BTreeMap<NodeId, String>,
+    logged_failures: BTreeMap<NodeId, String>,
     failure: Option<StorageError>,
 }
 
@@ -68,18 +68,18 @@ struct Repair<'a> {
 pub(super) async fn heal(
     config: &NodeConfig,
     metrics: &NodeMetrics,
-    found: &StorageError,
+    cause: &StorageError,
 ) -> Result<(), StartError> {
     let directory = config.data_dir.clone();
     let directory = blocking(move || DataDir::open_existing(&directory)).await?;
-    let reason = reason_of(&directory, found)?;
+    let reason = reason_of(&directory, cause)?;
     let trust = Trust::new();
     trust.distrust(reason.clone());
     for name in Distrust::NAMES {
         metrics.untrusted(name, name == reason.name());
     }
     let certificates = Certificates::load(config)?;
-    let probes = answer_probes(config, metrics, &trust, &certificates).await;
+    let probes = serve_probes(config, metrics, &trust, &certificates).await;
     let healed = repair(config, metrics, &certificates, directory, reason.clone()).await;
     for server in probes {
         server.stop().await;
@@ -90,11 +90,11 @@ pub(super) async fn heal(
 }
 
 /// Returns why the state is untrusted, and records that on disk.
-fn reason_of(directory: &DataDir, found: &StorageError) -> Result<Distrust, StorageError> {
+fn reason_of(directory: &DataDir, cause: &StorageError) -> Result<Distrust, StorageError> {
     match DistrustMark::read(directory.path())? {
         Some(reason) => Ok(reason),
         None => {
-            let reason = Distrust::StateDamaged { detail: found.to_string() };
+            let reason = Distrust::StateDamaged { detail: cause.to_string() };
             DistrustMark::write(directory.path(), &reason)?;
             Ok(reason)
         }
@@ -129,7 +129,7 @@ async fn repair(
     let least = least_index(&directory, &log_options(config)).await?;
 
     let loader = Loader::new(directory.clone(), config.storage.state_map_bytes);
-    let (said, failure, fetched) = (BTreeMap::new(), None, None);
+    let (logged_failures, failure, fetched) = (BTreeMap::new(), None, None);
     let repair = Repair {
         config,
         directory,
@@ -139,7 +139,7 @@ async fn repair(
         least,
         loader,
         fetched,
-        said,
+        logged_failures,
         failure,
     };
     Box::pin(repair.run()).await
@@ -161,7 +161,7 @@ fn known_peers(
 
 /// Serves metrics and probes, which report why the node is not ready. The repair proceeds even if
 /// that fails.
-async fn answer_probes(
+async fn serve_probes(
     config: &NodeConfig,
     metrics: &NodeMetrics,
     trust: &Trust,
@@ -172,7 +172,7 @@ async fn answer_probes(
         let refusal = trust.check_serves();
         async move { refusal }
     });
-    let of_their_own = config.listen_metrics.address().map(|address| ("metrics", address, None));
+    let dedicated = config.listen_metrics.address().map(|address| ("metrics", address, None));
     let listeners = [("http", config.listen_http, certificates.http.clone())];
     let mut servers = Vec::new();
     // A kubelet restarts a member whose liveness probe fails, which would restart the repair.
@@ -191,7 +191,7 @@ async fn answer_probes(
             ));
         }
     }
-    for (name, address, tls) in listeners.into_iter().chain(of_their_own) {
+    for (name, address, tls) in listeners.into_iter().chain(dedicated) {
         match Listener::bind(&address.to_string()).await {
             Ok(listener) => {
                 let (metrics, readiness) = (metrics.clone(), readiness.clone());
@@ -242,9 +242,9 @@ impl Repair<'_> {
         let node_id = self.directory.identity().node_id;
         for (node, address) in &self.peers {
             let peer = self.connections.peer(*node, address, Lane::Control);
-            let asked =
+            let response =
                 peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_MAX).await;
-            if let Ok(ClusterResponse::MembershipStatus(status)) = asked {
+            if let Ok(ClusterResponse::MembershipStatus(status)) = response {
                 return matches!(
                     status,
                     MembershipStatus::Removed | MembershipStatus::JoinFailed { .. }
@@ -257,9 +257,10 @@ impl Repair<'_> {
     async fn fetch(&mut self, peer: usize) -> Outcome {
         let (node, address) = self.peers[peer].clone();
         let connection = self.connections.peer(node, &address, Lane::Snapshot);
-        let is_held = |header: &SnapshotHeader| self.is_held(header.clone());
+        let is_confirmed = |header: &SnapshotHeader| self.is_confirmed(header.clone());
         let fetched =
-            Box::pin(fetch(&connection, &self.directory, &self.loader, self.least, is_held)).await;
+            Box::pin(fetch(&connection, &self.directory, &self.loader, self.least, is_confirmed))
+                .await;
         match fetched {
             Ok(prepared) => {
                 self.fetched = Some(prepared);
@@ -274,12 +275,12 @@ impl Repair<'_> {
     }
 
     /// Returns whether the state hashes of the responding members support the snapshot.
-    async fn is_held(&self, header: SnapshotHeader) -> bool {
+    async fn is_confirmed(&self, header: SnapshotHeader) -> bool {
         let index = header.last_log_id.map_or(0, |last| last.index);
-        let asked = self.peers.iter().map(|(node, address)| async {
+        let response = self.peers.iter().map(|(node, address)| async {
             ask_hash(&self.connections.peer(*node, address, Lane::Control), index).await
         });
-        let answered = futures_util::future::join_all(asked).await;
+        let answered = futures_util::future::join_all(response).await;
         is_held(header.hash, answered.into_iter().flatten())
     }
 
@@ -301,7 +302,7 @@ impl Repair<'_> {
     }
 
     fn peer_failed(&mut self, node: NodeId, why: &str) -> Outcome {
-        if self.said.insert(node, why.to_owned()).as_deref() != Some(why) {
+        if self.logged_failures.insert(node, why.to_owned()).as_deref() != Some(why) {
             tracing::warn!(node, why, "a member gives no healthy state; going on asking");
         }
         Outcome::PeerFailed

@@ -85,7 +85,7 @@ mod tests {
     use Phase::{Alone, Failed, Fetch, Healed, Install, Wait};
 
     #[test]
-    fn every_peer_is_asked_in_turn_and_again_after_a_pause() {
+    fn every_peer_is_tried_in_turn_and_again_after_a_backoff() {
         assert_eq!(begin(0), Alone);
         let mut phase = begin(2);
         for (outcome, expected) in [
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_refuses_ends_it_and_an_end_stays() {
+    fn a_disk_failure_ends_the_repair_and_final_phases_stay() {
         for phase in [Fetch { peer: 0, round: 3 }, Install { peer: 1, round: 0 }] {
             assert_eq!(next(phase, DiskFailed, 2), Failed);
         }

@@ -16,7 +16,7 @@ use crate::node::error::StartError;
 use crate::node::faults::FaultSources;
 use crate::node::observer::Observer;
 use crate::node::storage::OpenStorage;
-use crate::node::{counters, etcd_mode, founding, gauges, home, registry};
+use crate::node::{bootstrap, counters, etcd_mode, gauges, own_address, registry};
 use crate::rpc::peer::{Incarnations, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::service::AuditLog;
@@ -115,7 +115,7 @@ impl Opened {
         let (identity, listed) =
             (self.storage.directory.identity(), config.initial_cluster.is_some());
         initial_members.members().len() == 1
-            && founding::may_found(identity, initial_members, listed)
+            && bootstrap::may_bootstrap(identity, initial_members, listed)
     }
 
     /// Returns the identity that this node presents to others.
@@ -152,7 +152,8 @@ impl Opened {
     async fn claim_identity(&self, peers: &PeerConnections) -> Result<(), StartError> {
         let Prepared { config, addresses, lifetime, .. } = &self.prepared;
         let (node_id, tasks) = (self.storage.directory.identity().node_id, lifetime.tasks.root());
-        let is_at_home = home::is_at_home(config, addresses.peer, node_id, peers).await?;
+        let is_at_known_address =
+            own_address::is_at_known_address(config, addresses.peer, node_id, peers).await?;
         let claiming = Claiming {
             directory: self.storage.directory.clone(),
             started: self.started,
@@ -160,10 +161,12 @@ impl Opened {
             trust: self.trust.clone(),
             fatal: self.fatal.clone(),
         };
-        claiming.begin(&self.storage.state, is_at_home, &tasks);
-        if !is_at_home {
-            tasks
-                .run_job("home", home::look_for_itself(node_id, peers.clone(), self.trust.clone()));
+        claiming.begin(&self.storage.state, is_at_known_address, &tasks);
+        if !is_at_known_address {
+            tasks.run_job(
+                "home",
+                own_address::probe_known_addresses(node_id, peers.clone(), self.trust.clone()),
+            );
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub(super) struct Prepared {
     pub(super) certificates: Certificates,
     pub(super) addresses: BoundAddresses,
     /// The options with which the node connects to members before it is one.
-    pub(super) introduction: ConnectOptions,
+    pub(super) join_options: ConnectOptions,
     pub(super) origin: Origin,
     /// Set if the node decides automatically whether to bootstrap or to join.
     pub(super) discovery: Option<Discovery>,
@@ -62,16 +62,16 @@ impl Prepared {
         };
         listeners.warn_of_clear_text(&metrics);
         let addresses = listeners.addresses();
-        let introduction =
-            joining::introduction(cluster_key.as_ref(), certificates.to_members.clone());
+        let join_options =
+            joining::join_options(cluster_key.as_ref(), certificates.to_members.clone());
         storage::prepare(&config).await?;
         let own = config.advertised_client(addresses.client);
-        let discovery = Discovery::decide(&mut config, &introduction, &own).await?;
+        let discovery = Discovery::decide(&mut config, &join_options, &own).await?;
         let origin = match given {
             Some(identity) => Origin::Given(identity),
             None => {
                 let BoundAddresses { client, peer, .. } = addresses;
-                Origin::find(&config, &introduction, discovery.as_ref(), client, peer).await?
+                Origin::find(&config, &join_options, discovery.as_ref(), client, peer).await?
             }
         };
         let initial_members = config.initial_members(addresses.peer);
@@ -82,7 +82,7 @@ impl Prepared {
             cluster_key,
             certificates,
             addresses,
-            introduction,
+            join_options,
             origin,
             discovery,
             initial_members,

@@ -18,7 +18,7 @@ use crate::node::instance::{Endpoints, Instance};
 use crate::node::listeners::Listeners;
 use crate::node::origin::Origin;
 use crate::node::storage::OpenStorage;
-use crate::node::{etcd_mode, founding, joining, keys, limits};
+use crate::node::{bootstrap, etcd_mode, joining, keys, limits};
 use crate::rpc::peer::{Incarnations, PeerConnections};
 use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, SharedPort, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
@@ -152,26 +152,26 @@ impl Running {
     /// identity, starts a task that waits until the node is a member.
     async fn enter_cluster(&self) -> Result<(), StartError> {
         if let Origin::InitialMember = self.prepared.origin {
-            return self.found().await;
+            return self.bootstrap().await;
         }
-        let Prepared { config, introduction, lifetime, .. } = &self.prepared;
+        let Prepared { config, join_options, lifetime, .. } = &self.prepared;
         let (raft, exit) = (self.actors.handles.raft.clone(), lifetime.exit.clone());
-        let (data_dir, introduction) = (config.data_dir.clone(), introduction.clone());
-        lifetime.tasks.root().run_job("join", joining::watch(data_dir, introduction, raft, exit));
+        let (data_dir, join_options) = (config.data_dir.clone(), join_options.clone());
+        lifetime.tasks.root().run_job("join", joining::watch(data_dir, join_options, raft, exit));
         Ok(())
     }
 
     /// Bootstraps the cluster if the log is empty and the identity allows it. A single node does so
     /// immediately. Otherwise a background task waits for the responses of all other initial
     /// members.
-    async fn found(&self) -> Result<(), StartError> {
+    async fn bootstrap(&self) -> Result<(), StartError> {
         let Prepared { config, initial_members, .. } = &self.prepared;
         let consensus = self.actors.handles.members.clone();
         if consensus.is_founded().await? || comes_from_etcd(&config.data_dir) {
             return Ok(());
         }
         let identity = self.storage.directory.identity();
-        if !founding::may_found(identity, initial_members, config.initial_cluster.is_some()) {
+        if !bootstrap::may_bootstrap(identity, initial_members, config.initial_cluster.is_some()) {
             let path = config.data_dir.display().to_string();
             return Err(StartError::OtherInitialMembers { path });
         }
@@ -182,7 +182,7 @@ impl Running {
         let (peers, Lifetime { tasks, exit }) = (self.connections.clone(), &self.prepared.lifetime);
         let (exit, discovery) = (exit.clone(), self.prepared.discovery.clone());
         tasks.root().run_job("bootstrap", async move {
-            if let Err(reason) = founding::found(&consensus, &peers, members, discovery).await {
+            if let Err(reason) = bootstrap::run(&consensus, &peers, members, discovery).await {
                 exit.report(reason);
             }
         });

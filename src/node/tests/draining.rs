@@ -9,8 +9,8 @@ use crate::types::{LogEntry, LogEntryPayload, LogId, Vote};
 #[tokio::test]
 async fn a_follower_that_learns_of_a_commit_and_a_new_leader_at_once_installs_a_snapshot() {
     let directories = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
-    let founder = leader(directories[0].path()).await;
-    let node = joiner_as(NodeConfig::for_test(directories[1].path()), &founder, 2).await;
+    let first = leader(directories[0].path()).await;
+    let node = joiner_as(NodeConfig::for_test(directories[1].path()), &first, 2).await;
     let (raft, peers) = (node.handles().raft.clone(), node.handles().raft.peers());
     let vote = |term| Vote { term, node_id: 1, committed: true };
     let heartbeat = |term, last| AppendRequest {
@@ -30,9 +30,9 @@ async fn a_follower_that_learns_of_a_commit_and_a_new_leader_at_once_installs_a_
     assert_eq!(raft.progress().applied_index, 0, "openraft no longer holds the entries back");
 
     let file = snapshot_at(&directories[2].path().join("file"), raft.node().cluster_id, 10);
-    assert_eq!(raft.install_of_test(vote(3), file).await.expect("installed"), vote(3));
+    assert_eq!(raft.install_for_test(vote(3), file).await.expect("installed"), vote(3));
     assert_eq!(raft.progress().applied_index, 10);
     drop((raft, peers));
     node.shutdown().await;
-    founder.shutdown().await;
+    first.shutdown().await;
 }

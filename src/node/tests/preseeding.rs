@@ -132,7 +132,7 @@ async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     let directories: Vec<_> = (0..4).map(|_| tempfile::tempdir().expect("a directory")).collect();
     let leader = leader(directories[0].path()).await;
     fill(&leader, 300, 8_192).await;
-    leader.handles().raft.purge_behind_a_snapshot().await;
+    leader.handles().raft.snapshot_and_purge().await;
     let built = counted(&leader, BUILT);
     let mut joiners = Vec::new();
     for (node_id, directory) in (2..).zip(&directories[1..]) {
@@ -154,7 +154,7 @@ async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     }
     for node in &joiners {
         let target = target(node);
-        leader.handles().raft.add_learner_as_it_is(target.node_id, target.peer_addr).await;
+        leader.handles().raft.add_unseeded_learner(target.node_id, target.peer_addr).await;
     }
     fill(&leader, 10, 10).await;
     let revision = leader.handles().raft.status().revision;
@@ -220,12 +220,12 @@ async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index(
         for node_id in 2.. {
             while purged < carry - 1 || learners.len() * 2 > (purged + 2 - carry) as usize {
                 fill(&leader, 1, 10).await;
-                purged = raft.purge_behind_a_snapshot().await;
+                purged = raft.snapshot_and_purge().await;
             }
             let learner_dir = directory.path().join(node_id.to_string());
             let learner = joiner(&learner_dir, &leader, node_id).await;
             let to = target(&learner);
-            raft.add_learner_as_it_is(to.node_id, to.peer_addr).await;
+            raft.add_unseeded_learner(to.node_id, to.peer_addr).await;
             fill(&leader, 3, 10).await;
             let revision = raft.status().revision;
             until("the learner has all", || learner.handles().raft.status().revision == revision)
@@ -308,7 +308,7 @@ async fn refuses_bad_chunks(to: &PeerConnection, offer: SnapshotOffer, good: &[u
     let early = to.snapshot_install(digest, WAIT_MAX).await.expect_err("refused").to_string();
     assert!(early.contains("not complete"), "{early}");
     let progress = to.snapshot_chunk(chunk_of(&good[..10], digest, 5), WAIT_MAX).await;
-    assert_eq!(progress.expect("told where to go on").offset_bytes, 0);
+    assert_eq!(progress.expect("the offset to resume from").offset_bytes, 0);
 }
 
 /// Sends complete files that differ from the offer, or belong to another cluster.
@@ -348,16 +348,16 @@ async fn refuses_bad_files(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
+async fn bad_snapshots_are_rejected_with_a_reason_and_change_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader = leader(&directory.path().join("1")).await;
     fill(&leader, 100, 100).await;
-    leader.handles().raft.purge_behind_a_snapshot().await;
+    leader.handles().raft.snapshot_and_purge().await;
     let file = leader.handles().snapshot.export().await.expect("a snapshot");
     let good = std::fs::read(file.path()).expect("readable");
     let node = joiner(&directory.path().join("2"), &leader, 2).await;
     let to = lane(&leader, &node);
-    let vote = leader.handles().raft.leading_vote_of_test().expect("it leads");
+    let vote = leader.handles().raft.leading_vote_for_test().expect("it leads");
     let offer = || offer_of(&file, vote);
 
     refuses_bad_chunks(&to, offer(), &good).await;
@@ -398,13 +398,13 @@ async fn a_file_resumes_after_a_restart_of_its_receiver() {
     let leader_dir = directory.path().join("1");
     let leader = leader(&leader_dir).await;
     fill(&leader, 500, 8_192).await;
-    leader.handles().raft.purge_behind_a_snapshot().await;
+    leader.handles().raft.snapshot_and_purge().await;
     let node_dir = directory.path().join("2");
     let node = joiner(&node_dir, &leader, 2).await;
     let file = leader.handles().snapshot.export().await.expect("a snapshot");
     let path = file.path().to_owned();
     assert!(file.size_bytes() > 2 * SNAPSHOT_CHUNK_BYTES_MAX as u64, "{}", file.size_bytes());
-    let vote = leader.handles().raft.leading_vote_of_test().expect("it leads");
+    let vote = leader.handles().raft.leading_vote_for_test().expect("it leads");
     let bytes = std::fs::read(&path).expect("readable");
     let to = lane(&leader, &node);
     to.snapshot_offer(offer_of(&file, vote), WAIT_MAX).await.expect("offered");
@@ -432,14 +432,14 @@ async fn a_copy_of_a_stopped_member_becomes_a_new_one_that_lacks_only_the_tail()
     let (leader_dir, copy) = (directory.path().join("1"), directory.path().join("2"));
     let leader = leader(&leader_dir).await;
     fill(&leader, 200, 100).await;
-    leader.handles().raft.purge_behind_a_snapshot().await;
+    leader.handles().raft.snapshot_and_purge().await;
     leader.shutdown().await;
     copy_directory(&leader_dir, &copy);
     let name = NodeConfig::default().name;
     let made = detach_copy(&copy, &name).expect("detached");
     assert_eq!(made.identity.node_id, 0);
     let refused =
-        Node::start(NodeConfig::for_test(&copy)).await.map(|_| ()).expect_err("it is nobody's");
+        Node::start(NodeConfig::for_test(&copy)).await.map(|_| ()).expect_err("it has no identity");
     assert!(refused.to_string().contains("add --join"), "{refused}");
 
     let leader = self::leader(&leader_dir).await;
@@ -449,7 +449,7 @@ async fn a_copy_of_a_stopped_member_becomes_a_new_one_that_lacks_only_the_tail()
     assert_eq!(Some(held), made.last_log_id);
     assert_eq!(counted(&node, INSTALLED), 0, "nothing was sent");
     let to = target(&node);
-    leader.handles().raft.add_learner_as_it_is(to.node_id, to.peer_addr).await;
+    leader.handles().raft.add_unseeded_learner(to.node_id, to.peer_addr).await;
     let revision = leader.handles().raft.status().revision;
     until("the tail", || node.handles().raft.status().revision == revision).await;
     assert_eq!(counted(&node, INSTALLED), 0, "the log was enough");

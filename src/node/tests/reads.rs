@@ -25,7 +25,7 @@ pub(super) fn config(parent: &Path, name: &str) -> NodeConfig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_reads_though_the_only_other_voter_must_not_say_how_it_voted() {
+async fn a_leader_serves_reads_while_the_only_other_voter_is_untrusted() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader = start(config(directory.path(), "leader")).await;
     let mut joining = config(directory.path(), "other");

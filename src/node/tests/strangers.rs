@@ -19,7 +19,7 @@ use crate::types::{
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_no_member_may_only_ask_what_it_is_to_the_cluster() {
+async fn a_non_member_may_only_query_its_membership_status() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(NodeConfig::for_test(directory.path())).await.expect("the node starts");
     tokio::time::timeout(WAIT_MAX, node.ready()).await.expect("in time").expect("ready");
@@ -31,8 +31,8 @@ async fn a_node_that_is_no_member_may_only_ask_what_it_is_to_the_cluster() {
         claim: StartClaim::NONE,
     };
     let credentials = Some(Arc::new(key.peer_signer()));
-    let stranger = PeerConnections::new(PeerDialer { credentials, ..PeerDialer::new(identity) });
-    let peer = stranger.peer(1, &node.peer_addr().to_string(), Lane::Control);
+    let non_member = PeerConnections::new(PeerDialer { credentials, ..PeerDialer::new(identity) });
+    let peer = non_member.peer(1, &node.peer_addr().to_string(), Lane::Control);
 
     let put = PutRequest { key: "k".into(), ..PutRequest::default() };
     let write = ForwardedWrite {

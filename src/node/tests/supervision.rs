@@ -48,7 +48,7 @@ async fn make_panic(node: &Node, child: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_actor_that_panics_is_restarted_and_the_node_goes_on_serving() {
+async fn every_actor_that_panics_is_restarted_and_the_node_keeps_serving() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
     let mut revision = put(&node, "before").await;
@@ -82,7 +82,7 @@ async fn counted(node: &Node, line: &str) {
     timeout(WAIT_MAX, seen).await.unwrap_or_else(|_| panic!("{line} is never counted"));
 }
 
-async fn make_panic_again_and_again(node: &Node, child: &'static str) -> Infallible {
+async fn make_panic_repeatedly(node: &Node, child: &'static str) -> Infallible {
     loop {
         make_panic(node, child).await;
         tokio::task::yield_now().await;
@@ -90,11 +90,11 @@ async fn make_panic_again_and_again(node: &Node, child: &'static str) -> Infalli
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_actor_that_fails_beyond_its_budget_ends_the_node_with_its_own_code() {
+async fn an_actor_that_exhausts_its_restart_budget_stops_the_node() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
     let reason = tokio::select! {
-        never = make_panic_again_and_again(&node, "auth") => match never {},
+        never = make_panic_repeatedly(&node, "auth") => match never {},
         reason = timeout(WAIT_MAX, node.failed()) => reason.expect("it gives up in time"),
     };
     assert!(matches!(reason, ExitReason::ActorFailed { actor: "auth", .. }), "{reason}");
@@ -103,7 +103,7 @@ async fn an_actor_that_fails_beyond_its_budget_ends_the_node_with_its_own_code()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_written_is_there_after_an_orderly_restart() {
+async fn writes_survive_a_graceful_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
     let revision = put(&node, "kept").await;
@@ -114,7 +114,7 @@ async fn what_was_written_is_there_after_an_orderly_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_trust_its_state_serves_nothing_and_says_so() {
+async fn an_untrusted_node_serves_nothing_and_reports_why() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
     put(&node, "before").await;

@@ -47,7 +47,7 @@ async fn put(node: &Node, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_before() {
+async fn a_new_format_is_written_only_once_every_member_reads_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let parent = directory.path();
     let this = COMMAND_FORMAT_VERSION;

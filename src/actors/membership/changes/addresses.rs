@@ -18,8 +18,8 @@ use futures_util::stream::FuturesOrdered;
 use tokio::time::Instant;
 
 use super::rules::{self, Refusal};
-use super::voters::{change, member, refused, roles, settled};
-use crate::actors::membership::context::StepContext;
+use super::voters::{change, member, refused, roles, stable_view};
+use crate::actors::membership::context::MembershipContext;
 use crate::actors::raft::MembershipChange;
 use crate::rpc::peer::Occupant;
 use crate::types::{
@@ -28,7 +28,7 @@ use crate::types::{
 
 /// Changes the addresses of a member. Runs on the leader. `None` leaves an address unchanged.
 pub async fn update_addresses(
-    context: &StepContext,
+    context: &MembershipContext,
     node: &str,
     peer_addr: Option<String>,
     client_addr: Option<String>,
@@ -61,7 +61,7 @@ pub async fn update_addresses(
 
 /// Allows a move to any address where the member responds. Any other address must be unused.
 async fn check_move(
-    context: &StepContext,
+    context: &MembershipContext,
     members: &[Member],
     moving: &Member,
     to: &str,
@@ -85,9 +85,9 @@ async fn check_move(
     // An older release has no fallback: it finds only the members at their listed addresses.
     let roles = roles(context, &context.members.view());
     let others = members.iter().filter(|it| it.id != moving.id && roles.voters.contains(&it.id));
-    let asked =
+    let probes =
         others.map(async |it| responds(context, it.id, &it.peer_addr).await.then_some(it.id));
-    let found: BTreeSet<_> = join_all(asked).await.into_iter().flatten().collect();
+    let found: BTreeSet<_> = join_all(probes).await.into_iter().flatten().collect();
     rules::check_quorum(&roles.voters, &roles, &found, false).map_err(|_| {
         refused(format!(
             "member {} runs an older release, and would find no quorum at the listed addresses; \
@@ -99,7 +99,7 @@ async fn check_move(
 
 /// Makes the fallback an address at which the member responds, if there is one.
 async fn keep_reachable(
-    context: &StepContext,
+    context: &MembershipContext,
     member: &Member,
     new: &str,
     deadline: Instant,
@@ -111,21 +111,21 @@ async fn keep_reachable(
     if addresses.len() == 1 {
         return Ok(());
     }
-    let ask = |at: String| async move { responds(context, member.id, &at).await.then_some(at) };
-    let mut asked: FuturesOrdered<_> = addresses.into_iter().map(ask).collect();
-    while let Some(found) = asked.next().await {
+    let probe = |at: String| async move { responds(context, member.id, &at).await.then_some(at) };
+    let mut probes: FuturesOrdered<_> = addresses.into_iter().map(probe).collect();
+    while let Some(found) = probes.next().await {
         let Some(peer_addr) = found else { continue };
         if peer_addr != fallback.peer_addr {
             let address = PeerAddress { name: member.name.clone(), peer_addr };
             let set = MembershipChange::SetAddress(member.id, address);
-            change(context, &settled(context)?, set, deadline).await?;
+            change(context, &stable_view(context)?, set, deadline).await?;
         }
         break;
     }
     Ok(())
 }
 
-async fn responds(context: &StepContext, node: NodeId, address: &str) -> bool {
+async fn responds(context: &MembershipContext, node: NodeId, address: &str) -> bool {
     let is_own = node == context.members.node().node_id;
     let expected = if is_own { Occupant::ThisProcess } else { Occupant::OtherProcess };
     context.members.occupant(node, address).await == expected

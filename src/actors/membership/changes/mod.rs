@@ -22,7 +22,7 @@ use tokio::time::Instant;
 pub(super) use self::addresses::update_addresses;
 pub(super) use self::requests::joins;
 pub(super) use self::voters::check_quorum;
-use super::context::StepContext;
+use super::context::MembershipContext;
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
 use crate::budget::Budget;
@@ -33,7 +33,7 @@ pub struct ChangeEnded;
 
 /// This node's queue of membership changes.
 pub(super) struct Changes {
-    context: StepContext,
+    context: MembershipContext,
     myself: Myself<ChangeEnded>,
     /// Bounded by the mailbox, whose slots the requests hold, and by one step for each open join.
     waiting: VecDeque<BoxFuture<'static, ()>>,
@@ -43,7 +43,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn new(context: StepContext, myself: Myself<ChangeEnded>) -> Self {
+    pub(super) fn new(context: MembershipContext, myself: Myself<ChangeEnded>) -> Self {
         Self {
             context,
             myself,

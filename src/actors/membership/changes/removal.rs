@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::rules::Change;
 use super::voters::{change, check, hand_over_if_leader, member};
-use crate::actors::membership::context::{CHANGE_MAX, RETRY_PAUSE, StepContext, propose};
+use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, RETRY_PAUSE, propose};
 use crate::actors::raft::{MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{ClusterOperation, ClusterResponse, NodeId, RequestError};
@@ -25,7 +25,7 @@ const NOTIFY_MAX: Duration = Duration::from_secs(2);
 
 /// Removes a member. If it is the leader, it transfers leadership first.
 pub(super) async fn remove(
-    context: &StepContext,
+    context: &MembershipContext,
     node: &str,
     force: bool,
     deadline: Instant,
@@ -50,7 +50,7 @@ pub(super) async fn remove(
 
 /// Marks a member as leaving, with or without force. `None` clears the mark.
 async fn set_leaving(
-    context: &StepContext,
+    context: &MembershipContext,
     node_id: NodeId,
     force: Option<bool>,
     deadline: Instant,
@@ -62,7 +62,7 @@ async fn set_leaving(
 
 /// Removes a leaving node, first from the voters and then from the membership.
 async fn finish_leaving(
-    context: &StepContext,
+    context: &MembershipContext,
     node: NodeId,
     force: bool,
     deadline: Instant,
@@ -82,7 +82,7 @@ async fn finish_leaving(
 /// Prompts a removed node to check its membership, and closes the connections to it. The node never
 /// receives the entry that removes it. If it cannot be reached, it checks by itself once it has not
 /// heard from a leader for a while.
-fn notify_removed(context: &StepContext, before: &MembershipView, node: NodeId) {
+fn notify_removed(context: &MembershipContext, before: &MembershipView, node: NodeId) {
     let members = context.members.clone();
     let Some(address) = before.nodes.get(&node) else { return members.forget_peer(node) };
     let peer = members.connection(node, &address.peer_addr, Lane::Control);
@@ -96,7 +96,7 @@ fn notify_removed(context: &StepContext, before: &MembershipView, node: NodeId) 
 
 /// Replaces a voter with a learner in one joint change.
 pub(super) async fn replace(
-    context: &StepContext,
+    context: &MembershipContext,
     old: &str,
     new: &str,
     force: bool,
@@ -119,7 +119,7 @@ pub(super) async fn replace(
 }
 
 /// Completes the joint change and the removals that a failed leader left unfinished.
-pub(super) async fn complete_changes(context: &StepContext) {
+pub(super) async fn complete_changes(context: &MembershipContext) {
     let deadline = Instant::now() + CHANGE_MAX;
     let view = context.members.view();
     let me = context.raft.node().node_id;
@@ -148,7 +148,7 @@ pub(super) async fn complete_changes(context: &StepContext) {
 }
 
 async fn complete_joint(
-    context: &StepContext,
+    context: &MembershipContext,
     view: &MembershipView,
     deadline: Instant,
 ) -> Result<(), RequestError> {
@@ -162,10 +162,10 @@ async fn complete_joint(
 }
 
 /// Returns the node ID if `name` is the ID of a former member.
-fn has_left(context: &StepContext, name: &str) -> Option<NodeId> {
+fn has_left(context: &MembershipContext, name: &str) -> Option<NodeId> {
     let id = name.parse::<NodeId>().ok()?;
     let node_registry = context.members.node_registry();
-    let was_given = (1..=node_registry.last_node_id).contains(&id);
+    let was_assigned = (1..=node_registry.last_node_id).contains(&id);
     let is_known = context.members.view().contains(id) || node_registry.open_join_of(id).is_some();
-    (was_given && !is_known).then_some(id)
+    (was_assigned && !is_known).then_some(id)
 }

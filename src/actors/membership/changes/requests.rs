@@ -11,7 +11,7 @@ use super::addresses::update_addresses;
 use super::removal;
 use super::rules::Change;
 use super::voters::{change, check, hand_over_if_leader, member, refused, successor, unavailable};
-use crate::actors::membership::context::{CHANGE_MAX, StepContext, propose};
+use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, propose};
 use crate::actors::raft::MembershipChange;
 use crate::machine::StateView as _;
 use crate::types::{
@@ -22,7 +22,7 @@ use crate::types::{
 
 /// Executes a request on the leader.
 pub(super) async fn execute(
-    context: &StepContext,
+    context: &MembershipContext,
     request: ClusterRequest,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
@@ -65,7 +65,7 @@ pub(super) async fn execute(
 }
 
 /// Returns the status of all joins, oldest first.
-pub fn joins(context: &StepContext) -> Vec<JoinStatus> {
+pub fn joins(context: &MembershipContext) -> Vec<JoinStatus> {
     let node_registry = context.members.node_registry();
     let view = context.members.view();
     let now_ms = context.raft.replicated_time_ms();
@@ -77,7 +77,7 @@ pub fn joins(context: &StepContext) -> Vec<JoinStatus> {
 }
 
 async fn join(
-    context: &StepContext,
+    context: &MembershipContext,
     request: JoinRequest,
     held: Option<LogId>,
     deadline: Instant,
@@ -115,8 +115,8 @@ async fn join(
     }
     let (nonce, member_id_max) = (request.nonce, highest_id(context));
     let operation = ClusterOperation::StartJoin { request, member_id_max };
-    let begun = ticket(context, operation, deadline).await;
-    let ticket = begun.or_else(|error| ticket_of_failed_join(context, nonce).ok_or(error))?;
+    let started = ticket(context, operation, deadline).await;
+    let ticket = started.or_else(|error| ticket_of_failed_join(context, nonce).ok_or(error))?;
     let cluster_id = context.raft.node().cluster_id;
     let unusable = match held {
         Some(held) => context.snapshot.log_gap(held).await,
@@ -128,7 +128,7 @@ async fn join(
 /// Returns the ticket of a join that failed before its node received the ticket. The node then
 /// learns of the failure in the usual way and discards its nonce. Otherwise it would reuse the
 /// nonce at every start.
-fn ticket_of_failed_join(context: &StepContext, nonce: u128) -> Option<JoinTicket> {
+fn ticket_of_failed_join(context: &MembershipContext, nonce: u128) -> Option<JoinTicket> {
     let node_registry = context.members.node_registry();
     let mut failed = node_registry.joins.values().filter(|join| join.progress.failure.is_some());
     let JoinRecord { join_id, node_id, .. } = *failed.find(|join| join.request.nonce == nonce)?;
@@ -137,7 +137,7 @@ fn ticket_of_failed_join(context: &StepContext, nonce: u128) -> Option<JoinTicke
 
 /// Assigns an ID to a node that is expected to join from this address.
 async fn expect(
-    context: &StepContext,
+    context: &MembershipContext,
     peer_addr: String,
     target: JoinTarget,
     deadline: Instant,
@@ -152,12 +152,12 @@ async fn expect(
     Ok(ClusterResponse::Done { node_id: ticket.node_id })
 }
 
-fn highest_id(context: &StepContext) -> NodeId {
+fn highest_id(context: &MembershipContext) -> NodeId {
     context.members.view().nodes.keys().next_back().copied().unwrap_or(0)
 }
 
 async fn ticket(
-    context: &StepContext,
+    context: &MembershipContext,
     operation: ClusterOperation,
     deadline: Instant,
 ) -> Result<JoinTicket, RequestError> {
@@ -170,7 +170,7 @@ async fn ticket(
 }
 
 async fn add_waiting(
-    context: &StepContext,
+    context: &MembershipContext,
     node: &str,
     target: JoinTarget,
     deadline: Instant,
@@ -185,7 +185,7 @@ async fn add_waiting(
 }
 
 async fn cancel(
-    context: &StepContext,
+    context: &MembershipContext,
     node: &str,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
@@ -196,14 +196,14 @@ async fn cancel(
 
 /// Promotes or demotes a member.
 async fn set_role(
-    context: &StepContext,
+    context: &MembershipContext,
     node: &str,
-    asked: fn(NodeId) -> Change,
+    make_change: fn(NodeId) -> Change,
     force: bool,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
     let node_id = member(context, node)?;
-    let (view, voters) = check(context, asked(node_id), force).await?;
+    let (view, voters) = check(context, make_change(node_id), force).await?;
     if voters != view.voters() {
         hand_over_if_leader(context, node_id, deadline).await?;
         change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
@@ -213,7 +213,7 @@ async fn set_role(
 
 /// Switches the cluster to this release's command format, if every member can read it.
 async fn finish_upgrade(
-    context: &StepContext,
+    context: &MembershipContext,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
     let command_format = context.members.reads_format();
@@ -225,7 +225,7 @@ async fn finish_upgrade(
 }
 
 async fn move_leader(
-    context: &StepContext,
+    context: &MembershipContext,
     to: Option<String>,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
@@ -244,7 +244,7 @@ async fn move_leader(
 }
 
 fn membership_status(
-    context: &StepContext,
+    context: &MembershipContext,
     node: NodeId,
 ) -> Result<MembershipStatus, RequestError> {
     let view = context.raft.view()?;

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_the_voters_afterwards_must_be_alive() {
+    fn a_majority_of_the_resulting_voters_must_be_alive() {
         let roles =
             |leaving| Roles { voters: set(&[1, 2, 3, 4]), leaving, joining: BTreeSet::new() };
         for (voters, leaving, alive, force, allowed) in [

@@ -11,13 +11,13 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::rules::{self, Change, Refusal, Roles};
-use crate::actors::membership::context::{CHANGE_MAX, LAG_MAX, StepContext, has_caught_up};
+use crate::actors::membership::context::{CHANGE_MAX, LAG_MAX, MembershipContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{NodeId, RequestError};
 
 /// Looks up a member by ID or by name.
-pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, RequestError> {
+pub(super) fn member(context: &MembershipContext, name: &str) -> Result<NodeId, RequestError> {
     let members = context.members.list();
     let by_id = name.parse::<NodeId>().ok();
     let found = members
@@ -32,30 +32,30 @@ pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, Reques
 /// Checks a change against the roles of its members and the resulting quorum. Returns the
 /// membership on which it was decided, and the resulting voters.
 pub(super) async fn check(
-    context: &StepContext,
+    context: &MembershipContext,
     change: Change,
     force: bool,
 ) -> Result<(MembershipView, BTreeSet<NodeId>), RequestError> {
     // Leadership may move during a joint change, because the next leader completes the change.
     let is_transfer = matches!(change, Change::Lead(_));
-    let view = if is_transfer { context.members.view() } else { settled(context)? };
+    let view = if is_transfer { context.members.view() } else { stable_view(context)? };
     let roles = roles(context, &view);
     let voters = rules::voters_after(change, &roles)?;
     for node in voters.difference(&roles.voters) {
-        refuse_lagging(&view, *node)?;
+        check_caught_up(&view, *node)?;
     }
     if let Change::Lead(node) = change {
         if !is_alive(context, node).await {
             return Err(Refusal::CannotLead(node).into());
         }
-        refuse_lagging(&view, node)?;
+        check_caught_up(&view, node)?;
     } else if voters != roles.voters {
         check_quorum(context, &voters, force).await?;
     }
     Ok((view, voters))
 }
 
-pub(super) fn roles(context: &StepContext, view: &MembershipView) -> Roles {
+pub(super) fn roles(context: &MembershipContext, view: &MembershipView) -> Roles {
     let registry = context.members.node_registry();
     Roles {
         voters: view.voters(),
@@ -70,7 +70,7 @@ impl From<Refusal> for RequestError {
     }
 }
 
-fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestError> {
+fn check_caught_up(view: &MembershipView, node: NodeId) -> Result<(), RequestError> {
     if view.leads && has_caught_up(view, node) {
         return Ok(());
     }
@@ -84,7 +84,7 @@ fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestErro
 }
 
 /// Returns the membership, if this node is the leader and no change is in progress.
-pub(super) fn settled(context: &StepContext) -> Result<MembershipView, RequestError> {
+pub(super) fn stable_view(context: &MembershipContext) -> Result<MembershipView, RequestError> {
     let view = context.members.view();
     if !view.leads {
         return Err(unavailable("this node does not lead"));
@@ -99,18 +99,18 @@ pub(super) fn settled(context: &StepContext) -> Result<MembershipView, RequestEr
 /// node may have failed since its last one, and a change that cannot commit would stop the cluster.
 /// A majority must also remain without the members that are leaving.
 pub async fn check_quorum(
-    context: &StepContext,
+    context: &MembershipContext,
     voters: &BTreeSet<NodeId>,
     force: bool,
 ) -> Result<(), RequestError> {
-    let asked = voters.iter().map(|id| async { is_alive(context, *id).await.then_some(*id) });
-    let alive = join_all(asked).await.into_iter().flatten().collect();
+    let probes = voters.iter().map(|id| async { is_alive(context, *id).await.then_some(*id) });
+    let alive = join_all(probes).await.into_iter().flatten().collect();
     let roles = roles(context, &context.members.view());
     Ok(rules::check_quorum(voters, &roles, &alive, force)?)
 }
 
 /// Returns whether a member responds at this moment, and may vote.
-async fn is_alive(context: &StepContext, node: NodeId) -> bool {
+async fn is_alive(context: &MembershipContext, node: NodeId) -> bool {
     if node == context.raft.node().node_id {
         return true;
     }
@@ -121,7 +121,7 @@ async fn is_alive(context: &StepContext, node: NodeId) -> bool {
 }
 
 pub(super) async fn change(
-    context: &StepContext,
+    context: &MembershipContext,
     view: &MembershipView,
     change: MembershipChange,
     deadline: Instant,
@@ -137,7 +137,7 @@ pub(super) async fn change(
 /// Transfers leadership if `node` is this leader and is about to lose its vote. The caller then
 /// retries on the next leader.
 pub(super) async fn hand_over_if_leader(
-    context: &StepContext,
+    context: &MembershipContext,
     node: NodeId,
     deadline: Instant,
 ) -> Result<(), RequestError> {
@@ -155,7 +155,10 @@ pub(super) async fn hand_over_if_leader(
 
 /// Returns the responsive voter with the longest log, other than `node`. A successor that failed to
 /// take over would leave the cluster unable to write until the next election.
-pub(super) async fn successor(context: &StepContext, node: NodeId) -> Result<NodeId, RequestError> {
+pub(super) async fn successor(
+    context: &MembershipContext,
+    node: NodeId,
+) -> Result<NodeId, RequestError> {
     for candidate in context.members.view().successors(node) {
         if is_alive(context, candidate).await {
             return Ok(candidate);

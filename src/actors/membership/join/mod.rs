@@ -31,10 +31,10 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::plan::{Next, Outcome, Step};
+use self::plan::{JoinStep, Next, Outcome};
 use super::changes::Changes;
-use super::context::{RETRY_PAUSE, StepContext, propose};
-use super::live::Following;
+use super::context::{MembershipContext, RETRY_PAUSE, propose};
+use super::live::TrackedTransfer;
 use crate::actors::myself::Myself;
 use crate::actors::snapshot::{Preseed, PreseedError, PreseedEvent};
 use crate::failpoint::crash_point;
@@ -49,21 +49,21 @@ const RECORD_MAX: Duration = Duration::from_secs(5);
 pub struct JoinEvent {
     join_id: JoinId,
     attempt: u64,
-    what: Happened,
+    kind: JoinEventKind,
 }
 
-enum Happened {
+enum JoinEventKind {
     /// A report from the snapshot actor.
     Preseed(PreseedEvent),
     /// A step other than seeding has finished.
-    Stepped(Outcome),
+    StepFinished(Outcome),
     /// Recording the outcome has succeeded or failed, or the pause before a retry is over.
     Recorded,
 }
 
 /// The joins that this node drives.
 pub(super) struct Joins {
-    context: StepContext,
+    context: MembershipContext,
     metrics: NodeMetrics,
     myself: Myself<JoinEvent>,
     running: HashMap<JoinId, Attempt>,
@@ -81,12 +81,12 @@ struct Attempt {
     exported: Option<(NodeId, u64)>,
     is_recording: bool,
     cancel: DropGuard,
-    _following: Option<Following>,
+    _tracking: Option<TrackedTransfer>,
 }
 
 impl Joins {
     pub(super) fn new(
-        context: StepContext,
+        context: MembershipContext,
         metrics: NodeMetrics,
         myself: Myself<JoinEvent>,
     ) -> Self {
@@ -119,27 +119,31 @@ impl Joins {
         let report = self.reporter(join.join_id, number);
         let (context, record) = (self.context.clone(), join.clone());
         let run = |outcome| run_step(outcome, cancelled.clone(), report.clone());
-        let mut _following = None;
+        let mut _tracking = None;
         match step {
-            Step::Hold => changes.push(run(Box::pin(async move { context.hold(&record).await }))),
-            Step::Seed => {
-                let report = move |event| report(Happened::Preseed(event));
+            JoinStep::Hold => {
+                changes.push(run(Box::pin(async move { context.hold(&record).await })))
+            }
+            JoinStep::Seed => {
+                let report = move |event| report(JoinEventKind::Preseed(event));
                 let preseed =
                     Preseed::new(steps::target_of(join), join.join_id, cancelled.clone(), report);
-                _following = Some(context.live.follow(join.join_id, preseed.progress()));
+                _tracking = Some(context.live.track(join.join_id, preseed.progress()));
                 context.snapshot.preseed(preseed);
             }
-            Step::AddLearner => {
+            JoinStep::AddLearner => {
                 changes.push(run(Box::pin(async move { context.add_learner(&record).await })))
             }
-            Step::CatchUp => {
+            JoinStep::CatchUp => {
                 let catch_up = run(Box::pin(async move { context.catch_up(&record).await }));
                 self.myself.tasks().run_job("catch-up", catch_up);
             }
-            Step::Promote => {
+            JoinStep::Promote => {
                 changes.push(run(Box::pin(async move { context.promote(&record).await })))
             }
-            Step::Undo => changes.push(run(Box::pin(async move { context.undo(&record).await }))),
+            JoinStep::Undo => {
+                changes.push(run(Box::pin(async move { context.undo(&record).await })))
+            }
         }
         let (join, cancel) = (join.clone(), cancelled.drop_guard());
         let attempt = Attempt {
@@ -149,35 +153,35 @@ impl Joins {
             exported: None,
             is_recording: false,
             cancel,
-            _following,
+            _tracking,
         };
         self.running.insert(attempt.join.join_id, attempt);
     }
 
     /// Handles an event, and advances its join.
     pub(super) fn handle(&mut self, event: JoinEvent, changes: &mut Changes) {
-        let JoinEvent { join_id, attempt: number, what } = event;
+        let JoinEvent { join_id, attempt: number, kind } = event;
         let Some(attempt) = self.running.get_mut(&join_id).filter(|it| it.number == number) else {
             return;
         };
         let node = attempt.join.node_id;
-        let outcome = match what {
-            Happened::Preseed(PreseedEvent::Exported { source, bytes }) => {
+        let outcome = match kind {
+            JoinEventKind::Preseed(PreseedEvent::Exported { source, bytes }) => {
                 attempt.exported = Some((source, bytes));
                 return tracing::info!(join = join_id, node, source, bytes, "snapshot exported");
             }
-            Happened::Preseed(PreseedEvent::Transferred) => {
+            JoinEventKind::Preseed(PreseedEvent::Transferred) => {
                 return tracing::info!(join = join_id, node, "snapshot transferred");
             }
             // Once this is recorded, the plan's next step is `add_learner`.
-            Happened::Preseed(PreseedEvent::Applied(snapshot)) => {
+            JoinEventKind::Preseed(PreseedEvent::Applied(snapshot)) => {
                 tracing::info!(join = join_id, node, index = snapshot.index, "snapshot applied");
                 let (source, bytes) = attempt.exported.unzip();
                 Outcome::Seeded { snapshot, source, bytes: bytes.unwrap_or(0) }
             }
-            Happened::Preseed(PreseedEvent::Failed(error)) => not_seeded(&error),
-            Happened::Stepped(outcome) => outcome,
-            Happened::Recorded => return self.on_recorded(join_id, changes),
+            JoinEventKind::Preseed(PreseedEvent::Failed(error)) => not_seeded(&error),
+            JoinEventKind::StepFinished(outcome) => outcome,
+            JoinEventKind::Recorded => return self.on_recorded(join_id, changes),
         };
         self.on_outcome(join_id, number, outcome);
     }
@@ -187,7 +191,7 @@ impl Joins {
         let report = self.reporter(join_id, number);
         let Some(attempt) = self.running.get_mut(&join_id) else { return };
         let join = attempt.join.clone();
-        if let Outcome::Failed { reason } | Outcome::Hopeless { reason } = &outcome {
+        if let Outcome::Failed { reason } | Outcome::PermanentFailure { reason } = &outcome {
             attempt.failing.get_or_insert_with(Instant::now);
             tracing::info!(join = join_id, node = join.node_id, reason, "a step of a join failed");
         }
@@ -196,14 +200,14 @@ impl Joins {
             outcome,
             attempt.failing.map_or(Duration::ZERO, |since| since.elapsed()),
         );
-        (attempt.is_recording, attempt._following) = (true, None);
+        (attempt.is_recording, attempt._tracking) = (true, None);
         let (context, metrics) = (self.context.clone(), self.metrics.clone());
         let recorded = attempt.cancel.token().clone().run_until_cancelled_owned(async move {
             match next {
                 Next::Retry => sleep(RETRY_PAUSE).await,
                 Next::Record(progress) => record(&context, &metrics, &join, progress).await,
             }
-            report(Happened::Recorded);
+            report(JoinEventKind::Recorded);
         });
         self.myself.tasks().run_job("join-record", recorded);
     }
@@ -219,19 +223,19 @@ impl Joins {
         }
     }
 
-    fn reporter(&self, join_id: JoinId, attempt: u64) -> impl Fn(Happened) + Clone + use<> {
+    fn reporter(&self, join_id: JoinId, attempt: u64) -> impl Fn(JoinEventKind) + Clone + use<> {
         let myself = self.myself.clone();
-        move |what| myself.send(JoinEvent { join_id, attempt, what })
+        move |kind| myself.send(JoinEvent { join_id, attempt, kind })
     }
 }
 
 async fn run_step(
     step: BoxFuture<'static, Outcome>,
     cancelled: CancellationToken,
-    report: impl Fn(Happened),
+    report: impl Fn(JoinEventKind),
 ) {
     if let Some(outcome) = cancelled.run_until_cancelled(step).await {
-        report(Happened::Stepped(outcome));
+        report(JoinEventKind::StepFinished(outcome));
     }
 }
 
@@ -242,14 +246,14 @@ fn not_seeded(error: &PreseedError) -> Outcome {
         PreseedError::Failed {
             failure: TargetStorage { .. } | TargetRefused { .. } | Stalled { .. },
             ..
-        } => Outcome::Hopeless { reason },
+        } => Outcome::PermanentFailure { reason },
         _ => Outcome::Failed { reason },
     }
 }
 
 /// Records a join's progress. If that fails, pauses before the step is repeated.
 async fn record(
-    context: &StepContext,
+    context: &MembershipContext,
     metrics: &NodeMetrics,
     join: &JoinRecord,
     progress: JoinProgress,

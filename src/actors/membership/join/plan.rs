@@ -27,7 +27,7 @@ pub(super) const STEP_FAILING_MAX: Duration = Duration::from_secs(60);
 
 /// The next step of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum JoinStep {
     /// Make every member retain its log from now on.
     Hold,
     /// Send the node a snapshot.
@@ -51,7 +51,7 @@ pub enum Outcome {
     /// The node holds the state up to this entry.
     Seeded { snapshot: LogId, source: Option<NodeId>, bytes: u64 },
     /// The node does not hold the snapshot, or the log no longer continues it.
-    SnapshotUseless { reason: String },
+    SnapshotUnusable { reason: String },
     /// The node is a learner.
     Added,
     /// The learner has nearly all of the log.
@@ -63,7 +63,7 @@ pub enum Outcome {
     /// The step failed, and a retry may succeed.
     Failed { reason: String },
     /// The step failed permanently.
-    Hopeless { reason: String },
+    PermanentFailure { reason: String },
 }
 
 /// The action that follows an outcome.
@@ -77,14 +77,14 @@ pub(super) enum Next {
 
 /// Returns the next step of a join, or `None` if the join has finished or is waiting for the node
 /// or an operator.
-pub(super) fn step(join: &JoinRecord) -> Option<Step> {
+pub(super) fn step(join: &JoinRecord) -> Option<JoinStep> {
     match join.progress.phase {
-        JoinPhase::Seeding if join.progress.held_index.is_none() => Some(Step::Hold),
-        JoinPhase::Seeding => Some(Step::Seed),
-        JoinPhase::Adding => Some(Step::AddLearner),
-        JoinPhase::CatchingUp => Some(Step::CatchUp),
-        JoinPhase::Promoting => Some(Step::Promote),
-        JoinPhase::Undoing => Some(Step::Undo),
+        JoinPhase::Seeding if join.progress.held_index.is_none() => Some(JoinStep::Hold),
+        JoinPhase::Seeding => Some(JoinStep::Seed),
+        JoinPhase::Adding => Some(JoinStep::AddLearner),
+        JoinPhase::CatchingUp => Some(JoinStep::CatchUp),
+        JoinPhase::Promoting => Some(JoinStep::Promote),
+        JoinPhase::Undoing => Some(JoinStep::Undo),
         JoinPhase::Expected
         | JoinPhase::Waiting
         | JoinPhase::Joined
@@ -115,10 +115,10 @@ pub(super) fn next(join: &JoinRecord, outcome: Outcome, failing: Duration) -> Ne
             };
             JoinProgress { phase, held_index, snapshot: Some(snapshot), source, bytes, ..now }
         }
-        Outcome::SnapshotUseless { reason } if now.seeds >= SEEDS_MAX => {
+        Outcome::SnapshotUnusable { reason } if now.seeds >= SEEDS_MAX => {
             undone(format!("{reason}, after {} snapshots", now.seeds))
         }
-        Outcome::SnapshotUseless { .. } => {
+        Outcome::SnapshotUnusable { .. } => {
             let phase = JoinPhase::Seeding;
             JoinProgress { phase, held_index: None, snapshot: None, ..now }
         }
@@ -137,13 +137,13 @@ pub(super) fn next(join: &JoinRecord, outcome: Outcome, failing: Duration) -> Ne
             failure: Some(now.failure.clone().unwrap_or_else(|| "it was cancelled".to_owned())),
             ..now
         },
-        Outcome::Hopeless { reason } if now.phase != JoinPhase::Undoing => undone(reason),
+        Outcome::PermanentFailure { reason } if now.phase != JoinPhase::Undoing => undone(reason),
         Outcome::Failed { reason }
             if now.phase != JoinPhase::Undoing && failing >= STEP_FAILING_MAX =>
         {
             undone(reason)
         }
-        Outcome::Failed { .. } | Outcome::Hopeless { .. } => return Next::Retry,
+        Outcome::Failed { .. } | Outcome::PermanentFailure { .. } => return Next::Retry,
     })
 }
 

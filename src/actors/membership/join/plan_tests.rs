@@ -38,13 +38,13 @@ fn outcomes() -> [Outcome; 9] {
     [
         Outcome::Held(7),
         Outcome::Seeded { snapshot: SNAPSHOT, source: Some(2), bytes: 9 },
-        Outcome::SnapshotUseless { reason: reason() },
+        Outcome::SnapshotUnusable { reason: reason() },
         Outcome::Added,
         Outcome::CaughtUp,
         Outcome::Voter,
         Outcome::Undone,
         Outcome::Failed { reason: reason() },
-        Outcome::Hopeless { reason: reason() },
+        Outcome::PermanentFailure { reason: reason() },
     ]
 }
 
@@ -52,14 +52,14 @@ fn outcomes() -> [Outcome; 9] {
 fn every_phase_has_its_step() {
     let mut held = join(JoinPhase::Seeding);
     held.progress.held_index = Some(7);
-    assert_eq!(step(&held), Some(Step::Seed));
+    assert_eq!(step(&held), Some(JoinStep::Seed));
     let expected = [
-        Some(Step::Hold),
+        Some(JoinStep::Hold),
         None,
-        Some(Step::AddLearner),
-        Some(Step::CatchUp),
-        Some(Step::Promote),
-        Some(Step::Undo),
+        Some(JoinStep::AddLearner),
+        Some(JoinStep::CatchUp),
+        Some(JoinStep::Promote),
+        Some(JoinStep::Undo),
         None,
         None,
         None,
@@ -69,17 +69,17 @@ fn every_phase_has_its_step() {
 }
 
 #[test]
-fn a_join_that_meets_no_trouble_goes_from_phase_to_phase() {
+fn a_successful_join_passes_through_its_phases_in_order() {
     let mut join = join(JoinPhase::Seeding);
     let seeded = Outcome::Seeded { snapshot: SNAPSHOT, source: Some(2), bytes: 9 };
-    let way = [
-        (Step::Hold, Outcome::Held(7), JoinPhase::Seeding, Some(7)),
-        (Step::Seed, seeded, JoinPhase::Adding, Some(70)),
-        (Step::AddLearner, Outcome::Added, JoinPhase::CatchingUp, Some(70)),
-        (Step::CatchUp, Outcome::CaughtUp, JoinPhase::Promoting, Some(70)),
-        (Step::Promote, Outcome::Voter, JoinPhase::Joined, None),
+    let steps = [
+        (JoinStep::Hold, Outcome::Held(7), JoinPhase::Seeding, Some(7)),
+        (JoinStep::Seed, seeded, JoinPhase::Adding, Some(70)),
+        (JoinStep::AddLearner, Outcome::Added, JoinPhase::CatchingUp, Some(70)),
+        (JoinStep::CatchUp, Outcome::CaughtUp, JoinPhase::Promoting, Some(70)),
+        (JoinStep::Promote, Outcome::Voter, JoinPhase::Joined, None),
     ];
-    for (expected, outcome, phase, held) in way {
+    for (expected, outcome, phase, held) in steps {
         assert_eq!(step(&join), Some(expected));
         join.progress = recorded(&join, outcome);
         assert_eq!((join.progress.phase, join.progress.held_index), (phase, held));
@@ -90,7 +90,7 @@ fn a_join_that_meets_no_trouble_goes_from_phase_to_phase() {
 }
 
 #[test]
-fn a_learner_ends_as_one_and_a_waiting_node_holds_no_log() {
+fn a_learner_is_not_promoted_and_a_waiting_node_holds_no_log() {
     let mut learner = join(JoinPhase::CatchingUp);
     learner.request.target = JoinTarget::Learner;
     assert_eq!(recorded(&learner, Outcome::CaughtUp).phase, JoinPhase::Joined);
@@ -104,38 +104,40 @@ fn a_learner_ends_as_one_and_a_waiting_node_holds_no_log() {
 }
 
 #[test]
-fn a_useless_snapshot_is_made_anew_a_bounded_number_of_times() {
+fn an_unusable_snapshot_is_replaced_a_bounded_number_of_times() {
     for phase in [JoinPhase::Adding, JoinPhase::CatchingUp] {
         let mut join = join(phase);
         join.progress.seeds = SEEDS_MAX - 1;
         join.progress.held_index = Some(7);
-        let again = recorded(&join, Outcome::SnapshotUseless { reason: reason() });
+        let again = recorded(&join, Outcome::SnapshotUnusable { reason: reason() });
         assert_eq!((again.phase, again.held_index), (JoinPhase::Seeding, None));
         join.progress.seeds = SEEDS_MAX;
-        let given_up = recorded(&join, Outcome::SnapshotUseless { reason: reason() });
-        assert_eq!(given_up.phase, JoinPhase::Undoing);
-        assert!(given_up.failure.is_some_and(|failure| failure.contains("5 snapshots")));
+        let abandoned = recorded(&join, Outcome::SnapshotUnusable { reason: reason() });
+        assert_eq!(abandoned.phase, JoinPhase::Undoing);
+        assert!(abandoned.failure.is_some_and(|failure| failure.contains("5 snapshots")));
     }
 }
 
 #[test]
-fn what_may_pass_is_tried_again_until_it_has_failed_for_too_long() {
+fn a_transient_failure_is_retried_until_the_time_limit() {
     for phase in [JoinPhase::Seeding, JoinPhase::Adding, JoinPhase::CatchingUp] {
         let (join, failed) = (join(phase), Outcome::Failed { reason: reason() });
         assert_eq!(next(&join, failed.clone(), Duration::ZERO), Next::Retry);
         let Next::Record(progress) = next(&join, failed, STEP_FAILING_MAX) else {
-            panic!("it is given up")
+            panic!("the join must be abandoned")
         };
         assert_eq!((progress.phase, progress.failure), (JoinPhase::Undoing, Some(reason())));
-        let hopeless = recorded(&join, Outcome::Hopeless { reason: reason() });
-        assert_eq!((hopeless.phase, hopeless.held_index), (JoinPhase::Undoing, None));
+        let permanent = recorded(&join, Outcome::PermanentFailure { reason: reason() });
+        assert_eq!((permanent.phase, permanent.held_index), (JoinPhase::Undoing, None));
     }
 }
 
 #[test]
-fn undoing_is_never_given_up_and_tells_failed_from_cancelled() {
+fn undoing_always_retries_and_distinguishes_failed_from_cancelled() {
     let mut undoing = join(JoinPhase::Undoing);
-    for outcome in [Outcome::Failed { reason: reason() }, Outcome::Hopeless { reason: reason() }] {
+    for outcome in
+        [Outcome::Failed { reason: reason() }, Outcome::PermanentFailure { reason: reason() }]
+    {
         assert_eq!(next(&undoing, outcome, 9 * STEP_FAILING_MAX), Next::Retry);
     }
     assert_eq!(recorded(&undoing, Outcome::Undone).phase, JoinPhase::Cancelled);
@@ -147,7 +149,7 @@ fn undoing_is_never_given_up_and_tells_failed_from_cancelled() {
 }
 
 #[test]
-fn whatever_happens_in_whatever_phase_nothing_is_left_held_when_it_is_over() {
+fn a_finished_join_never_holds_the_log() {
     for phase in PHASES {
         for outcome in outcomes() {
             for failing in [Duration::ZERO, STEP_FAILING_MAX] {

@@ -56,7 +56,7 @@ mod tests {
     const ROUND_TRIP: Duration = Duration::from_millis(5);
 
     #[test]
-    fn a_learner_keeps_up_when_it_soon_has_what_the_log_held() {
+    fn a_learner_keeps_up_when_it_completes_a_short_round() {
         let start = Instant::now();
         let mut rounds = Rounds::begin(start, 100);
         let mut at = |ms, matched, last_index| {
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_always_late_is_taken_after_some_rounds() {
+    fn a_slow_learner_is_accepted_after_the_last_round() {
         let start = Instant::now();
         let mut rounds = Rounds::begin(start, 0);
         let ends = (1..=ROUNDS_MAX).map(|round| {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::plan::Outcome;
 use super::rounds::Rounds;
 use crate::actors::membership::changes::check_quorum;
-use crate::actors::membership::context::{CHANGE_MAX, StepContext, has_caught_up};
+use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::actors::snapshot::PreseedTarget;
 use crate::failpoint::{Fault, crash_point, planted};
@@ -20,11 +20,11 @@ use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
 /// A learner that receives nothing for this long has stalled.
 const CATCH_UP_STALL_MAX: Duration = Duration::from_secs(60);
 /// How often the learner's progress is polled.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of a status request to the joining node.
-const ASK_MAX: Duration = Duration::from_secs(3);
+const STATUS_MAX: Duration = Duration::from_secs(3);
 
-impl StepContext {
+impl MembershipContext {
     pub(super) async fn hold(&self, join: &JoinRecord) -> Outcome {
         let view = self.members.view();
         if view.is_voter(join.node_id) {
@@ -44,10 +44,10 @@ impl StepContext {
             return Outcome::Added;
         }
         let Some(snapshot) = join.progress.snapshot else {
-            return useless("no snapshot is known of");
+            return unusable("no snapshot is known of");
         };
         if view.purged_index.is_some_and(|purged| purged > snapshot.index) {
-            return useless("the log was purged past the snapshot");
+            return unusable("the log was purged past the snapshot");
         }
         if let Err(outcome) = self.check_held(join, snapshot).await
             && !planted(Fault::UnseededLearner)
@@ -72,9 +72,9 @@ impl StepContext {
     async fn check_held(&self, join: &JoinRecord, snapshot: LogId) -> Result<(), Outcome> {
         let target = target_of(join);
         let lane = self.members.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
-        match lane.snapshot_status(ASK_MAX).await {
+        match lane.snapshot_status(STATUS_MAX).await {
             Ok(status) if status.held.is_some_and(|held| held >= snapshot) => Ok(()),
-            Ok(_) => Err(useless("the node has lost the snapshot")),
+            Ok(_) => Err(unusable("the node has lost the snapshot")),
             Err(error) => Err(failed(&error)),
         }
     }
@@ -82,8 +82,8 @@ impl StepContext {
     pub(super) async fn catch_up(&self, join: &JoinRecord) -> Outcome {
         let node = join.node_id;
         let mut best = None;
-        let mut moved = Instant::now();
-        let mut rounds = Rounds::begin(moved, self.members.view().last_log_index);
+        let mut progressed_at = Instant::now();
+        let mut rounds = Rounds::begin(progressed_at, self.members.view().last_log_index);
         loop {
             let view = self.members.view();
             if view.is_voter(node) {
@@ -93,11 +93,11 @@ impl StepContext {
                 return Outcome::Failed { reason: "this node no longer leads".to_owned() };
             }
             if !view.contains(node) {
-                return useless("the learner was removed");
+                return unusable("the learner was removed");
             }
             let matched = view.matched.get(&node).copied();
             if matched.zip(view.purged_index).is_some_and(|(matched, purged)| purged > matched) {
-                return useless("the log was purged past the learner");
+                return unusable("the log was purged past the learner");
             }
             let keeps_up = rounds.keeps_up(
                 Instant::now(),
@@ -110,14 +110,14 @@ impl StepContext {
                 return Outcome::CaughtUp;
             }
             if matched > best {
-                (best, moved) = (matched, Instant::now());
+                (best, progressed_at) = (matched, Instant::now());
             }
-            if moved.elapsed() > CATCH_UP_STALL_MAX {
+            if progressed_at.elapsed() > CATCH_UP_STALL_MAX {
                 let seconds = CATCH_UP_STALL_MAX.as_secs();
                 let reason = format!("the learner received nothing for {seconds} seconds");
-                return Outcome::Hopeless { reason };
+                return Outcome::PermanentFailure { reason };
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -134,7 +134,7 @@ impl StepContext {
             return Outcome::Voter;
         }
         if !view.contains(join.node_id) {
-            return useless("the learner was removed");
+            return unusable("the learner was removed");
         }
         if !has_caught_up(&view, join.node_id) {
             return Outcome::Failed { reason: "the learner lags again".to_owned() };
@@ -194,6 +194,6 @@ fn failed(error: &impl ToString) -> Outcome {
     Outcome::Failed { reason: error.to_string() }
 }
 
-fn useless(reason: &str) -> Outcome {
-    Outcome::SnapshotUseless { reason: reason.to_owned() }
+fn unusable(reason: &str) -> Outcome {
+    Outcome::SnapshotUnusable { reason: reason.to_owned() }
 }

@@ -37,8 +37,8 @@ impl Timekeeper {
     /// Returns the replicated time in milliseconds, which a command proposed now would carry.
     pub fn replicated_time_ms(&self) -> u64 {
         let now = monotonic();
-        if self.clock.is_late(now) {
-            self.look_at_clock(now);
+        if self.clock.needs_tick(now) {
+            self.tick(now);
         }
         self.clock.now_ms(self.engine.applied_time_ms())
     }
@@ -49,11 +49,11 @@ impl Timekeeper {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             interval.tick().await;
-            self.look_at_clock(monotonic());
+            self.tick(monotonic());
         }
     }
 
-    fn look_at_clock(&self, now: Instant) {
+    fn tick(&self, now: Instant) {
         let leads = {
             let metrics = self.engine.raft().metrics();
             let metrics = metrics.borrow_watched();

@@ -52,7 +52,7 @@ const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// A log whose writes take longer is too slow for the fixed timeouts of openraft.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
 /// How long a candidate waits for its own vote to be saved before it requests votes anyway.
-const EARLY_AFTER: Duration = Duration::from_millis(30);
+const EARLY_VOTE_DELAY: Duration = Duration::from_millis(30);
 
 /// How many turns (see `Silence::turn`) a candidate gets to win before this node campaigns.
 const CANDIDATE_ROUNDS: u32 = 3;
@@ -66,31 +66,31 @@ fn followed(server: &ServerMetrics, me: NodeId) -> Option<(NodeId, RaftVote)> {
 impl Election {
     /// Returns whether to reject `candidate` because this node still hears from its leader.
     /// Otherwise it expires the leader's lease, so that the votes alone decide.
-    pub(super) async fn honours_leader(&self, candidate: &Vote) -> bool {
+    pub(super) async fn has_live_leader(&self, candidate: &Vote) -> bool {
         let me = self.engine.node().node_id;
         let server = self.engine.server().borrow_watched().clone();
         let Some((leader, vote)) = followed(&server, me) else { return false };
         let is_over = candidate.node_id == leader && candidate.term > vote.leader_id().term;
-        if !is_over && self.silence.lock().is_honoured(leader, monotonic()) {
+        if !is_over && self.silence.lock().is_leader_live(leader, monotonic()) {
             return true;
         }
-        self.end_lease(vote, leader).await;
+        self.expire_lease(vote, leader).await;
         false
     }
 
     /// Expires the lease of `leader` on this node. It uses openraft's handling of a leadership
     /// transfer to a third node, which expires the lease of that one vote and does nothing else.
-    async fn end_lease(&self, vote: RaftVote, leader: NodeId) {
+    async fn expire_lease(&self, vote: RaftVote, leader: NodeId) {
         let request = TransferLeaderRequest::new(vote, leader, None);
         // An error means that consensus has stopped, which the supervisor reports.
         let _ = self.engine.raft().handle_transfer_leader(request).await;
     }
 
     /// Campaigns whenever the leader is silent or dead. Runs until consensus stops.
-    pub async fn stand_when_leaderless(self: Arc<Self>) {
+    pub async fn campaign_when_leaderless(self: Arc<Self>) {
         let timings = self.timings;
         let mut server = self.engine.server().clone();
-        self.stand_alone().await;
+        self.campaign_if_sole_voter().await;
         self.silence.lock().leader_gone(self.engine.node().node_id);
         let mut drawn = timings.draw(entropy::draw());
         let mut tries = 0;
@@ -107,9 +107,9 @@ impl Election {
             if *seen.vote.leader_id() != voted.0 {
                 voted = (*seen.vote.leader_id(), monotonic());
             }
-            let heeds_disk = !planted(Fault::ElectionIgnoresDisk);
-            if saving.borrow_and_update().is_some() && heeds_disk {
-                // An election is under way, and openraft's metrics do not show it yet.
+            let allows_for_disk = !planted(Fault::ElectionIgnoresDisk);
+            if saving.borrow_and_update().is_some() && allows_for_disk {
+                // An election is in progress, and openraft's metrics do not show it yet.
                 let _ = saving.wait_for(Option::is_none).await;
                 voted.1 = monotonic();
                 continue;
@@ -117,13 +117,14 @@ impl Election {
             // The other side of that election needs as long to save its vote, and may have to
             // finish a write first. An unsuccessful candidate waits longer than its voters.
             // Otherwise it would always campaign first, even if its log is too short to win.
-            let has_stood =
+            let has_campaigned =
                 voted.0.voted_for == self.engine.node().node_id && !seen.vote.is_committed();
-            let writes = if has_stood { 4 } else { 2 };
-            let earliest = voted.1 + self.engine.log().write_time() * writes * heeds_disk.into();
+            let writes = if has_campaigned { 4 } else { 2 };
+            let earliest =
+                voted.1 + self.engine.log().write_time() * writes * allows_for_disk.into();
             let due = self.due(&seen, drawn, voted.1).map(|due| due.max(earliest));
             if due.is_some_and(|due| due <= monotonic()) {
-                self.stand(&seen).await;
+                self.campaign(&seen).await;
                 let pause = self.silence.lock().retry(tries, entropy::draw());
                 tries += 1;
                 sleep(pause).await;
@@ -141,7 +142,7 @@ impl Election {
             };
             tokio::select! {
                 () = is_due => {}
-                () = self.connection_ended.notified() => self.look_after_leader(&seen, due).await,
+                () = self.connection_ended.notified() => self.probe_leader(&seen, due).await,
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
@@ -149,7 +150,7 @@ impl Election {
 
     /// Enables openraft's own elections only while this node is trusted and its disk is fast enough
     /// for openraft's timeouts. Runs until consensus stops.
-    pub async fn stand_while_trusted(self: Arc<Self>) {
+    pub async fn enable_elections_while_trusted(self: Arc<Self>) {
         let (trust, log, mut server) =
             (self.engine.trust(), self.engine.log(), self.engine.server().clone());
         let (mut reasons, mut saving) = (trust.watch(), log.saving_vote());
@@ -181,7 +182,7 @@ impl Election {
             {
                 continue;
             }
-            if timeout(EARLY_AFTER, saving.clone().changed()).await.is_ok() {
+            if timeout(EARLY_VOTE_DELAY, saving.clone().changed()).await.is_ok() {
                 continue;
             }
             let (vote, last_log_id) =
@@ -192,7 +193,7 @@ impl Election {
             let request = VoteRequest { vote, last_log_id, leadership_transfer };
             let members = self.engine.server().borrow_watched().membership_config.clone();
             let voters = members.membership().voter_ids().filter(|voter| *voter != me);
-            let asked = voters.filter_map(|voter| {
+            let requests = voters.filter_map(|voter| {
                 let peer = self.engine.peers().peer(
                     voter,
                     &members.get_node(&voter)?.peer_addr,
@@ -200,7 +201,7 @@ impl Election {
                 );
                 Some(async move { peer.vote(request, peer.quick_limit()).await })
             });
-            join_all(asked.collect::<Vec<_>>()).await;
+            join_all(requests.collect::<Vec<_>>()).await;
         }
     }
 
@@ -219,7 +220,7 @@ impl Election {
         let vote = server.vote.leader_id();
         match followed(server, me) {
             Some((leader, _)) => {
-                Some(silence.honoured_until(leader, drawn).unwrap_or_else(monotonic))
+                Some(silence.election_deadline(leader, drawn).unwrap_or_else(monotonic))
             }
             // There is no leader, so this node campaigns repeatedly until it hears from one.
             // Another candidate gets time to win first. Holding this node's vote does not prove
@@ -233,22 +234,22 @@ impl Election {
         }
     }
 
-    async fn stand(&self, server: &ServerMetrics) {
+    async fn campaign(&self, server: &ServerMetrics) {
         if let Some((leader, vote)) = followed(server, self.engine.node().node_id) {
             tracing::info!(leader, "the leader is not heard; asking whether others hear it");
-            self.end_lease(vote, leader).await;
+            self.expire_lease(vote, leader).await;
         }
-        // As in `end_lease`.
+        // As in `expire_lease`.
         let _ = self.engine.raft().trigger().elect(true).await;
     }
 
     /// Campaigns immediately if this node is the only voter.
-    async fn stand_alone(&self) {
+    async fn campaign_if_sole_voter(&self) {
         let me = self.engine.node().node_id;
         let server = self.engine.server().borrow_watched().clone();
         let voters: BTreeSet<NodeId> = server.membership_config.membership().voter_ids().collect();
         if voters == BTreeSet::from([me]) && self.engine.trust().may(Duty::Votes) {
-            // As in `end_lease`.
+            // As in `expire_lease`.
             let _ = self.engine.raft().trigger().elect(false).await;
         }
     }
@@ -256,7 +257,7 @@ impl Election {
     /// Checks whether the leader's process has died after one of its connections closed. If so,
     /// waits for this node's turn among the voters to campaign. Probing stops when the leader is
     /// heard again, or at `due`.
-    async fn look_after_leader(&self, server: &ServerMetrics, due: Option<Instant>) {
+    async fn probe_leader(&self, server: &ServerMetrics, due: Option<Instant>) {
         let me = self.engine.node().node_id;
         let Some((leader, _)) = followed(server, me) else { return };
         if self.disconnected.lock().take() != Some(leader) {

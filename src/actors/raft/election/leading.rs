@@ -20,7 +20,7 @@ use crate::consensus::{log_id_to_openraft, vote_to_openraft};
 use crate::types::{LogId, NodeId, Vote};
 
 /// The pause before a transfer request is repeated to a member that has not taken over.
-const TRANSFER_AGAIN: Duration = Duration::from_secs(2);
+const TRANSFER_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// A leadership transfer from this node.
 #[derive(Clone, Copy)]
@@ -98,7 +98,7 @@ impl Election {
                     return false;
                 }
             }
-            let again = deadline.min(Instant::now() + TRANSFER_AGAIN);
+            let again = deadline.min(Instant::now() + TRANSFER_RETRY_PAUSE);
             if timeout_at(again, self.another_leads()).await.is_ok() {
                 return true;
             }

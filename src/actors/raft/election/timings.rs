@@ -52,9 +52,9 @@ impl Timings {
         }
     }
 
-    /// Returns a randomized election timeout for a nearby leader. `chance` lies in 0..1.
-    pub(super) fn draw(&self, chance: f64) -> Duration {
-        self.drawn_min + (self.drawn_max - self.drawn_min).mul_f64(chance.clamp(0.0, 1.0))
+    /// Returns a randomized election timeout for a nearby leader. `jitter` lies in 0..1.
+    pub(super) fn draw(&self, jitter: f64) -> Duration {
+        self.drawn_min + (self.drawn_max - self.drawn_min).mul_f64(jitter.clamp(0.0, 1.0))
     }
 }
 
@@ -122,7 +122,7 @@ impl Silence {
 
     /// Returns the election deadline of a node whose randomized timeout is `drawn`, or `None` if
     /// `leader` is known to be dead.
-    pub(super) fn honoured_until(&self, leader: NodeId, drawn: Duration) -> Option<Instant> {
+    pub(super) fn election_deadline(&self, leader: NodeId, drawn: Duration) -> Option<Instant> {
         if self.gone == Some(leader) {
             return None;
         }
@@ -134,9 +134,11 @@ impl Silence {
     /// shortest timeout, so that no voter is still waiting when a candidate's timeout expires. A
     /// leader that has not been heard since this node started does not count, because the whole
     /// cluster may have been restarted.
-    pub(super) fn is_honoured(&self, leader: NodeId, now: Instant) -> bool {
+    pub(super) fn is_leader_live(&self, leader: NodeId, now: Instant) -> bool {
         self.was_heard
-            && self.honoured_until(leader, self.timings.drawn_min).is_some_and(|until| now < until)
+            && self
+                .election_deadline(leader, self.timings.drawn_min)
+                .is_some_and(|until| now < until)
     }
 
     /// Estimates how long the other voters take to sync and respond.
@@ -151,10 +153,10 @@ impl Silence {
     }
 
     /// Returns the backoff after the `tries`-th consecutive attempt (counted from 0) that elected
-    /// no leader. It grows each time and has jitter. `chance` lies in 0..1.
-    pub(super) fn retry(&self, tries: u32, chance: f64) -> Duration {
+    /// no leader. It grows each time and has jitter. `jitter` lies in 0..1.
+    pub(super) fn retry(&self, tries: u32, jitter: f64) -> Duration {
         let round = self.round() * 5 / 2 * (1 << tries.min(8));
-        round.min(self.timings.lease).mul_f64(1.0 + chance.clamp(0.0, 1.0))
+        round.min(self.timings.lease).mul_f64(1.0 + jitter.clamp(0.0, 1.0))
     }
 }
 
@@ -180,11 +182,11 @@ mod tests {
     }
 
     fn limit(silence: &Silence, drawn: Duration) -> Duration {
-        silence.honoured_until(LEADER, drawn).expect("honoured") - silence.heard_at()
+        silence.election_deadline(LEADER, drawn).expect("honoured") - silence.heard_at()
     }
 
     #[test]
-    fn near_by_the_limit_is_the_one_drawn() {
+    fn a_nearby_leader_gets_the_configured_timeout() {
         for pauses in [&[ms(100)][..], &[ms(1)], &[ms(100), ms(1), ms(1)]] {
             let (silence, _) = after(pauses);
             assert_eq!(limit(&silence, ms(600)), ms(600));
@@ -193,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn far_away_a_few_pauses_are_waited_for() {
+    fn a_distant_leader_gets_a_timeout_of_a_few_pauses() {
         let (silence, _) = after(&[ms(250)]);
         assert!((ms(950)..ms(1_050)).contains(&limit(&silence, ms(600))));
         let (silence, _) = after(&[ms(200), ms(330)]);
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_teaches_nothing() {
+    fn an_outage_does_not_change_the_timeout() {
         let (mut silence, now) = after(&[ms(100)]);
         silence.heard(now + Duration::from_secs(3_600));
         assert_eq!(limit(&silence, ms(600)), ms(600));
@@ -212,28 +214,28 @@ mod tests {
     #[test]
     fn votes_are_refused_while_the_leader_is_heard_and_no_longer_when_it_is_gone() {
         let (mut silence, now) = after(&[ms(100)]);
-        assert!(silence.is_honoured(LEADER, now + ms(599)));
-        assert!(!silence.is_honoured(LEADER, now + ms(601)));
+        assert!(silence.is_leader_live(LEADER, now + ms(599)));
+        assert!(!silence.is_leader_live(LEADER, now + ms(601)));
         silence.leader_gone(LEADER);
-        assert!(!silence.is_honoured(LEADER, now));
-        assert!(silence.is_honoured(LEADER + 1, now), "another one leads meanwhile");
+        assert!(!silence.is_leader_live(LEADER, now));
+        assert!(silence.is_leader_live(LEADER + 1, now), "another one leads meanwhile");
         silence.heard(now);
-        assert!(silence.is_honoured(LEADER, now), "it was heard after all");
+        assert!(silence.is_leader_live(LEADER, now), "it was heard after all");
     }
 
     #[test]
-    fn the_leader_of_before_a_restart_is_not_honoured_until_it_is_heard() {
+    fn after_a_restart_the_old_leader_is_not_live_until_it_is_heard() {
         let now = crate::clock::monotonic();
         let mut silence = Silence::new(Timings::new(&RaftConfig::default()), now);
-        assert!(!silence.is_honoured(LEADER, now));
+        assert!(!silence.is_leader_live(LEADER, now));
         silence.heard(now);
-        assert!(silence.is_honoured(LEADER, now));
+        assert!(silence.is_leader_live(LEADER, now));
         silence.begin(now);
-        assert!(!silence.is_honoured(LEADER, now));
+        assert!(!silence.is_leader_live(LEADER, now));
     }
 
     #[test]
-    fn whoever_draws_longest_still_stands_before_the_others_give_up_waiting() {
+    fn the_longest_drawn_timeout_is_within_the_lease() {
         let timings = Timings::new(&RaftConfig::default());
         assert_eq!((timings.draw(0.0), timings.draw(1.0)), (ms(600), ms(1_000)));
         // openraft's own timer expires after ours.
@@ -241,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn tries_in_a_row_are_further_apart_each_time() {
+    fn consecutive_campaigns_back_off_exponentially() {
         let (silence, _) = after(&[ms(100)]);
         let pauses: Vec<_> = (0..6).map(|tries| silence.retry(tries, 0.0)).collect();
         assert_eq!(pauses, [ms(100), ms(200), ms(400), ms(800), ms(1_200), ms(1_200)]);

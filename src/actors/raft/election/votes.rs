@@ -19,7 +19,7 @@ impl Election {
     pub async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.check_votes_for(request.last_log_id)?;
         // During a leadership transfer, the leader itself has allowed the election.
-        if !request.leadership_transfer && self.honours_leader(&request.vote).await {
+        if !request.leadership_transfer && self.has_live_leader(&request.vote).await {
             return Ok(self.vote_refused());
         }
         self.engine.raft().vote(vote_request(request)).await.map_err(stopped).map(vote_response)
@@ -28,7 +28,7 @@ impl Election {
     /// Returns whether a candidate would get this node's vote.
     pub async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.check_votes_for(request.last_log_id)?;
-        if self.honours_leader(&request.vote).await {
+        if self.has_live_leader(&request.vote).await {
             return Ok(self.vote_refused());
         }
         self.engine.raft().pre_vote(vote_request(request)).await.map_err(stopped).map(vote_response)

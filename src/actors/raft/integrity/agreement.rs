@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_from_more_than_half_of_those_that_answered_is_named() {
+    fn members_that_differ_from_the_responding_majority_are_identified() {
         for (held, verdict) in [
             (&[][..], Verdict::Agree),
             (&[1], Verdict::Agree),
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_as_many_contradict_as_confirm_is_not_passed_on() {
+    fn a_state_needs_more_matching_than_differing_hashes() {
         for (others, held) in [
             (&[][..], true),
             (&[1], true),

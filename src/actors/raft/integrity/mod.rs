@@ -40,13 +40,13 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// doubles each time.
 const BEHIND_PAUSE: Duration = Duration::from_millis(10);
 /// The maximum number of queries to one member in a round.
-const ASKED_MAX: u32 = 7;
+const QUERIES_MAX: u32 = 7;
 
 /// Fetches a member's state hash at `index`. Returns `None` if the member cannot provide it or is
 /// untrusted.
 pub async fn ask_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
     let mut pause = BEHIND_PAUSE;
-    for _ in 0..ASKED_MAX {
+    for _ in 0..QUERIES_MAX {
         match peer.state_hash(index, peer.quick_limit()).await {
             Ok(HashReport { trusted: false, .. }) | Err(_) => return None,
             Ok(HashReport { hash: Some(hash), .. }) => return Some(hash),
@@ -107,7 +107,7 @@ impl Integrity {
     async fn compare_after(&self, index: u64) -> bool {
         let me = self.engine.node().node_id;
         let Some(mine) = self.engine.state().hash_at(index) else { return false };
-        let responses = self.ask_hashes(&self.member_addresses(), index).await;
+        let responses = self.fetch_hashes(&self.member_addresses(), index).await;
         let all_answered = responses.iter().all(|(_, hash)| hash.is_some());
         let answered = responses.into_iter().filter_map(|(node, hash)| Some((node, hash?)));
         let hashes: BTreeMap<_, _> = answered.chain([(me, mine)]).collect();
@@ -127,7 +127,7 @@ impl Integrity {
         let me = self.engine.node().node_id;
         let index = self.engine.applied_log_id().map_or(0, |applied| applied.index);
         let Some(mine) = self.engine.state().hash_at(index) else { return Ok(true) };
-        let answered = self.ask_hashes(&self.member_addresses(), index).await.into_iter();
+        let answered = self.fetch_hashes(&self.member_addresses(), index).await.into_iter();
         let answered = answered.filter_map(|(node, hash)| Some((node, hash?)));
         match compare(&answered.chain([(me, mine)]).collect()) {
             Verdict::Differ(nodes) if nodes.contains(&me) => {
@@ -144,7 +144,7 @@ impl Integrity {
     /// reachable and still have that hash.
     pub async fn check_held(&self, snapshot: &SnapshotHeader) -> Result<(), PeerRefusal> {
         let index = snapshot.last_log_id.map_or(0, |last| last.index);
-        let answered = self.ask_hashes(&snapshot.membership.nodes, index).await;
+        let answered = self.fetch_hashes(&snapshot.membership.nodes, index).await;
         if is_held(snapshot.hash, answered.into_iter().filter_map(|(_, hash)| hash)) {
             return Ok(());
         }
@@ -159,18 +159,18 @@ impl Integrity {
     }
 
     /// Fetches the state hashes at `index` from all of `nodes` except this one.
-    async fn ask_hashes(
+    async fn fetch_hashes(
         &self,
         nodes: &BTreeMap<NodeId, PeerAddress>,
         index: u64,
     ) -> Vec<(NodeId, Option<StateHash>)> {
         let me = self.engine.node().node_id;
         let others = nodes.iter().filter(|(node, _)| **node != me);
-        let asked = others.map(|(node, address)| async {
+        let requests = others.map(|(node, address)| async {
             let peer = self.engine.peers().peer(*node, &address.peer_addr, Lane::Control);
             (*node, ask_hash(&peer, index).await)
         });
-        futures_util::future::join_all(asked).await
+        futures_util::future::join_all(requests).await
     }
 
     async fn act(&self, verdict: &Verdict, hashes: &BTreeMap<NodeId, StateHash>, index: u64) {
@@ -187,13 +187,13 @@ impl Integrity {
             Verdict::Differ(nodes) => {
                 tracing::error!(index, ?nodes, ?hashes, "states differ from the majority's");
                 for node in nodes {
-                    self.tell_differs(*node, index).await;
+                    self.notify_diverged(*node, index).await;
                 }
             }
         }
     }
 
-    async fn tell_differs(&self, node: NodeId, index: u64) {
+    async fn notify_diverged(&self, node: NodeId, index: u64) {
         if node == self.engine.node().node_id {
             return self.engine.trust().distrust(Distrust::StateDiffers { index });
         }

@@ -57,7 +57,7 @@ impl RaftSnapshots {
         let purged = metrics.purged.as_ref().map(log_id_from_openraft);
         let last = metrics.last_log_index;
         let index = held.index;
-        if let Some(decided) = decided_by_ends(held, purged, last) {
+        if let Some(decided) = decide_by_bounds(held, purged, last) {
             return decided;
         }
         let read = self.engine.log().reader().try_get_log_entries(index..=index).await;
@@ -72,7 +72,7 @@ impl RaftSnapshots {
 }
 
 /// Decides from the bounds of the log alone. Returns `None` if the entry must be read.
-fn decided_by_ends(
+fn decide_by_bounds(
     held: LogId,
     purged: Option<LogId>,
     last: Option<u64>,
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_continues_a_state_from_its_beginning_to_its_end_and_by_the_same_term() {
+    fn a_log_continues_a_state_within_its_bounds_and_with_the_same_term() {
         let purged = Some(id(2, 10));
         for (held, decided) in [
             (id(2, 9), Some(Err(LogGap::Removed { index: 9, purged: 10 }))),
@@ -116,11 +116,11 @@ mod tests {
             (id(2, 20), None),
             (id(2, 21), Some(Err(LogGap::Beyond { index: 21, last: 20 }))),
         ] {
-            assert_eq!(decided_by_ends(held, purged, Some(20)), decided, "{held:?}");
+            assert_eq!(decide_by_bounds(held, purged, Some(20)), decided, "{held:?}");
         }
-        assert_eq!(decided_by_ends(id(1, 1), None, Some(1)), None);
+        assert_eq!(decide_by_bounds(id(1, 1), None, Some(1)), None);
         let beyond = LogGap::Beyond { index: 1, last: 0 };
-        assert_eq!(decided_by_ends(id(1, 1), None, None), Some(Err(beyond)));
+        assert_eq!(decide_by_bounds(id(1, 1), None, None), Some(Err(beyond)));
         assert_eq!(same_term(id(3, 7), id(3, 7)), Ok(()));
     }
 }

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_margin_stays_behind_the_slowest_need() {
+    fn a_margin_is_retained_before_the_oldest_needed_entry() {
         assert_eq!(purge_up_to(&ample()), Some(100_000 - 10_000));
         let slow = RetentionInput { followers: vec![Some(50_000)], ..ample() };
         assert_eq!(purge_up_to(&slow), Some(50_000 - 10_000));
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_without_a_durable_state_or_a_followers_word() {
+    fn nothing_is_purged_without_a_flushed_state_and_every_match_index() {
         assert_eq!(purge_up_to(&RetentionInput { durable: None, ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { followers: vec![None], ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { purged: Some(95_000), ..ample() }), None);
     }
 
     #[test]
-    fn above_the_cap_a_dead_follower_is_given_up_but_never_the_durable_state() {
+    fn a_full_log_is_purged_past_a_dead_follower_but_not_the_flushed_state() {
         let full = RetentionInput { followers: vec![Some(10)], log_bytes: 2_000_000, ..ample() };
         let up_to = purge_up_to(&full).expect("something must go");
         assert!(up_to > 10 && up_to <= 100_000, "{up_to}");

@@ -199,7 +199,7 @@ impl RaftMembers {
         let last_membership_log_id = decided_on.log_id.as_ref().map(log_id_to_openraft);
         let guard = Precondition::LastMembershipLogId { last_membership_log_id };
         let changed = self.engine.raft().change_membership_if(change, retain, [guard]);
-        match timeout_at(deadline, self.passing_joint(changed)).await {
+        match timeout_at(deadline, self.with_joint_crash_point(changed)).await {
             Err(_) => Err(ChangeError::Unknown("it was not committed in time".to_owned())),
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(change_error(&error)),
@@ -208,7 +208,7 @@ impl RaftMembers {
 
     /// Runs a membership change, with a crash point where the joint entry is committed and the
     /// final entry is not yet written.
-    async fn passing_joint<T>(&self, change: impl Future<Output = T>) -> T {
+    async fn with_joint_crash_point<T>(&self, change: impl Future<Output = T>) -> T {
         let mut metrics = self.engine.raft().metrics();
         let mut passed = false;
         tokio::pin!(change);

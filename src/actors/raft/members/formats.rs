@@ -39,7 +39,7 @@ impl RaftMembers {
     /// Checks that every member can read `needed`, before an upgrade is finished.
     pub fn check_is_read(&self, needed: u8) -> Result<(), RequestError> {
         let nodes = self.view().nodes.into_keys();
-        unread(needed, nodes, &self.engine.node_registry()).map_or(Ok(()), |(node, reads)| {
+        find_outdated_node(needed, nodes, &self.engine.node_registry()).map_or(Ok(()), |(node, reads)| {
             let reason = format!(
                 "member {node} reads commands up to format {reads}, and this release writes {needed}; \
                  upgrade every member first"
@@ -51,7 +51,7 @@ impl RaftMembers {
 
 /// Returns a member or joining node that cannot read `needed`, and the newest format that it can
 /// read.
-fn unread(
+fn find_outdated_node(
     needed: u8,
     members: impl Iterator<Item = NodeId>,
     node_registry: &NodeRegistry,
@@ -68,15 +68,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_member_that_does_not_read_a_format_or_does_not_say_keeps_it_back() {
+    fn a_member_with_an_older_or_unknown_format_blocks_the_upgrade() {
         let node_registry = |formats: &[(NodeId, u8)]| NodeRegistry {
             formats: BTreeMap::from_iter(formats.iter().copied()),
             ..NodeRegistry::default()
         };
         let members = || [1, 2, 3].into_iter();
-        assert_eq!(unread(2, members(), &node_registry(&[(1, 2), (2, 2), (3, 2)])), None);
-        assert_eq!(unread(2, members(), &node_registry(&[(1, 2), (2, 1), (3, 3)])), Some((2, 1)));
-        assert_eq!(unread(2, members(), &node_registry(&[(1, 2), (3, 2)])), Some((2, 1)));
-        assert_eq!(unread(1, members(), &node_registry(&[])), None);
+        assert_eq!(
+            find_outdated_node(2, members(), &node_registry(&[(1, 2), (2, 2), (3, 2)])),
+            None
+        );
+        assert_eq!(
+            find_outdated_node(2, members(), &node_registry(&[(1, 2), (2, 1), (3, 3)])),
+            Some((2, 1))
+        );
+        assert_eq!(
+            find_outdated_node(2, members(), &node_registry(&[(1, 2), (3, 2)])),
+            Some((2, 1))
+        );
+        assert_eq!(find_outdated_node(1, members(), &node_registry(&[])), None);
     }
 }

@@ -14,7 +14,7 @@ use crate::failpoint::{Fault, planted};
 use crate::types::{NodeId, NodeRole};
 
 /// How often a leader checks its own health.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the leader may take to write and apply a committed entry.
 const STALL_MAX: Duration = Duration::from_millis(1_500);
 /// How long the leader may take to write any entry. The entry cannot commit if the quorum needs the
@@ -24,20 +24,20 @@ const WRITE_MAX: Duration = Duration::from_secs(4);
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 /// The number of checks that must find a slow link before a transfer. An outage looks like a slow
 /// link for 1.5 s.
-const SLOW_LOOKS_MAX: u32 = 10;
+const SLOW_CHECKS_MAX: u32 = 10;
 /// The minimum interval between two transfers by one node because of a slow link.
-const SLOW_LINK_REST: Duration = Duration::from_secs(60);
+const SLOW_LINK_COOLDOWN: Duration = Duration::from_secs(60);
 
 /// The evidence that the other voters respond, but too late for reads.
 #[derive(Default)]
 struct SlowLink {
-    looks: u32,
+    slow_checks: u32,
     handed_over: Option<Instant>,
 }
 
 impl SlowLink {
     /// Records one check by the leader `me`. Returns the successor if a transfer is due.
-    fn look(
+    fn check(
         &mut self,
         view: &MembershipView,
         me: NodeId,
@@ -47,16 +47,16 @@ impl SlowLink {
         let voters = view.voters();
         let timely = voters.iter().filter(|id| **id == me || !is_late(**id)).count();
         if !view.leads || 2 * timely > voters.len() {
-            self.looks = self.looks.saturating_sub(1);
+            self.slow_checks = self.slow_checks.saturating_sub(1);
             return None;
         }
         // Silence is not a slow link, and two voters have only one link.
         if !view.leads_a_quorum() || voters.len() < 3 {
             return None;
         }
-        self.looks = SLOW_LOOKS_MAX.min(self.looks + 1);
-        let rests = self.handed_over.is_some_and(|at| now < at + SLOW_LINK_REST);
-        if self.looks < SLOW_LOOKS_MAX || rests {
+        self.slow_checks = SLOW_CHECKS_MAX.min(self.slow_checks + 1);
+        let is_cooling_down = self.handed_over.is_some_and(|at| now < at + SLOW_LINK_COOLDOWN);
+        if self.slow_checks < SLOW_CHECKS_MAX || is_cooling_down {
             return None;
         }
         self.handed_over = Some(now);
@@ -69,7 +69,7 @@ impl RaftMembers {
     pub(in crate::actors::raft) async fn track_quorum(self) {
         let mut followed_at = Instant::now();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             if self.engine.leading_vote().is_none() {
                 followed_at = Instant::now();
             }
@@ -87,7 +87,7 @@ impl RaftMembers {
         let mut appended = mark;
         let (me, mut link) = (self.engine.node().node_id, SlowLink::default());
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             let (committed, view) = (self.engine.log().committed_index(), self.view());
             let written = view.matched.get(&me).filter(|_| view.leads);
             let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
@@ -111,16 +111,17 @@ impl RaftMembers {
             {
                 let reason =
                     if is_stalled { "storage is stalled" } else { "the disk is nearly full" };
-                self.step_aside(successor, reason).await;
+                self.transfer_leadership(successor, reason).await;
             } else if let Some(successor) =
-                link.look(&view, me, |peer| self.replication.is_late(peer), Instant::now())
+                link.check(&view, me, |peer| self.replication.is_late(peer), Instant::now())
             {
-                self.step_aside(successor, "round trips exceed raft.round_trip_max_ms").await;
+                self.transfer_leadership(successor, "round trips exceed raft.round_trip_max_ms")
+                    .await;
             }
         }
     }
 
-    async fn step_aside(&self, successor: NodeId, reason: &str) {
+    async fn transfer_leadership(&self, successor: NodeId, reason: &str) {
         tracing::warn!(successor, reason, "transferring leadership");
         self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
     }
@@ -137,7 +138,7 @@ impl RaftMembers {
         let matched = self.view().matched;
         let statuses = self.statuses().await;
         let successors = self.view().successors(self.engine.node().node_id);
-        let able = statuses.into_iter().filter(|status| {
+        let eligible = statuses.into_iter().filter(|status| {
             let has_space = !status.space.is_short() && status.space.limit_bytes > needed_bytes;
             let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
@@ -146,7 +147,7 @@ impl RaftMembers {
                 && status.applied_index >= least
                 && matched.get(&status.node_id).copied() >= unwritten
         });
-        able.max_by_key(|status| status.applied_index).map(|status| status.node_id)
+        eligible.max_by_key(|status| status.applied_index).map(|status| status.node_id)
     }
 }
 
@@ -163,9 +164,10 @@ mod tests {
             matched: [(1, 9), (2, 7), (3, 8), (4, 7), (5, 9)].into(),
             ..MembershipView::default()
         };
-        let (mut link, begun) = (SlowLink::default(), Instant::now());
-        let look = |at| link.look(&view, 1, |id| late.contains(&id), begun + LOOK_EVERY * at);
-        (0..4 * seconds).filter_map(look).collect()
+        let (mut link, started) = (SlowLink::default(), Instant::now());
+        let check =
+            |at| link.check(&view, 1, |id| late.contains(&id), started + CHECK_INTERVAL * at);
+        (0..4 * seconds).filter_map(check).collect()
     }
 
     #[test]
@@ -176,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_beside_a_late_minority_and_in_a_minority() {
+    fn a_leader_stays_if_only_a_minority_is_late_or_it_has_no_quorum() {
         assert_eq!(successors(70, &[1, 2, 3, 4, 5], &[4, 5]), [0; 0]);
         assert_eq!(successors(70, &[1, 2], &[3, 4, 5]), [0; 0]);
     }

@@ -61,11 +61,12 @@ impl RaftMembers {
     /// Returns the status of each other member that responds quickly.
     pub(in crate::actors::raft) async fn statuses(&self) -> Vec<NodeStatus> {
         let me = self.engine.node().node_id;
-        let asked = self.list().into_iter().filter(|member| member.id != me).map(async |member| {
-            let peer = self.connection(member.id, &member.peer_addr, Lane::Control);
-            peer.status(peer.quick_limit()).await
-        });
-        join_all(asked).await.into_iter().flatten().collect()
+        let requests =
+            self.list().into_iter().filter(|member| member.id != me).map(async |member| {
+                let peer = self.connection(member.id, &member.peer_addr, Lane::Control);
+                peer.status(peer.quick_limit()).await
+            });
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Returns whether another node is a member or is joining, according to this node's log.

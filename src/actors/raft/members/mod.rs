@@ -1,8 +1,8 @@
 //! The members of the cluster: their list, their status, and membership changes.
 
+mod bootstrap;
 mod changes;
 mod formats;
-mod founding;
 mod leader_health;
 mod list;
 

@@ -30,9 +30,9 @@ use crate::rpc::peer::{Lane, PeerConnection};
 use crate::types::{LogId, NodeId};
 
 /// The timeout for a voter's response.
-const ANSWER_MAX: Duration = Duration::from_millis(1_500);
+const RESPONSE_MAX: Duration = Duration::from_millis(1_500);
 /// How much longer than usual a response may take before the other voters are queried as well.
-const PATIENCE: Duration = Duration::from_millis(10);
+const HEDGE_DELAY: Duration = Duration::from_millis(10);
 
 /// The leader's state at the start of a confirmation.
 struct Leading {
@@ -67,14 +67,14 @@ impl Reads {
         let agrees = |id: NodeId| {
             let peer = others[&id].clone();
             async move {
-                let vote = peer.last_vote(ANSWER_MAX).await;
+                let vote = peer.last_vote(RESPONSE_MAX).await;
                 (id, vote.is_ok_and(|vote| vote.is_none_or(|vote| vote.term <= term)))
             }
         };
-        let patience = |id| others[&id].distance().unwrap_or_default() * 2 + PATIENCE;
+        let hedge_delay = |id| others[&id].distance().unwrap_or_default() * 2 + HEDGE_DELAY;
         // The next round then queries other voters first.
         let pass_over = |id| others[&id].note_silent();
-        if voters.confirm(me, &order, patience, agrees, pass_over).await {
+        if voters.confirm(me, &order, hedge_delay, agrees, pass_over).await {
             return Ok(read_at);
         }
         self.confirm_with_heartbeats().await
@@ -119,39 +119,40 @@ impl Leading {
 
 impl Voters {
     /// Returns whether `agreeing` contains a majority of each set.
-    fn are_decided_by(&self, agreeing: &BTreeSet<NodeId>) -> bool {
+    fn is_quorum(&self, agreeing: &BTreeSet<NodeId>) -> bool {
         self.0.iter().all(|voters| 2 * voters.intersection(agreeing).count() > voters.len())
     }
 
     /// Queries the shortest prefix of `others` that forms a quorum with this node. If one of those
-    /// disagrees or exceeds `patience`, it queries the rest. Returns false if a voter disagrees
+    /// disagrees or exceeds `hedge_delay`, it queries the rest. Returns false if a voter disagrees
     /// after that and before a quorum has agreed, because the votes may then be inconclusive.
     async fn confirm<A: Future<Output = (NodeId, bool)>>(
         &self,
         me: NodeId,
         others: &[NodeId],
-        patience: impl Fn(NodeId) -> Duration,
+        hedge_delay: impl Fn(NodeId) -> Duration,
         agrees: impl Fn(NodeId) -> A,
         pass_over: impl Fn(NodeId),
     ) -> bool {
-        let (first, rest) = others.split_at(self.enough_with(me, others));
+        let (first, rest) = others.split_at(self.quorum_prefix_len(me, others));
         let mut rest = rest.iter().copied();
-        let mut impatient = pin!(sleep(first.last().map_or(Duration::ZERO, |id| patience(*id))));
-        let mut asked: FuturesUnordered<_> = first.iter().copied().map(&agrees).collect();
+        let mut hedge_timer =
+            pin!(sleep(first.last().map_or(Duration::ZERO, |id| hedge_delay(*id))));
+        let mut queries: FuturesUnordered<_> = first.iter().copied().map(&agrees).collect();
         let mut agreeing = BTreeSet::from([me]);
-        while !self.are_decided_by(&agreeing) {
-            let answer = tokio::select! {
+        while !self.is_quorum(&agreeing) {
+            let response = tokio::select! {
                 biased;
-                answer = asked.next() => answer,
-                () = &mut impatient, if rest.len() > 0 => None,
+                response = queries.next() => response,
+                () = &mut hedge_timer, if rest.len() > 0 => None,
             };
-            match answer {
+            match response {
                 Some((id, true)) => {
                     agreeing.insert(id);
                 }
                 _ if rest.len() > 0 => {
                     first.iter().filter(|id| !agreeing.contains(id)).for_each(|id| pass_over(*id));
-                    asked.extend(rest.by_ref().map(&agrees));
+                    queries.extend(rest.by_ref().map(&agrees));
                 }
                 _ => return false,
             }
@@ -161,10 +162,10 @@ impl Voters {
 
     /// Returns the length of the shortest prefix of `others` that forms a quorum with this node, or
     /// the full length if none does.
-    fn enough_with(&self, me: NodeId, others: &[NodeId]) -> usize {
+    fn quorum_prefix_len(&self, me: NodeId, others: &[NodeId]) -> usize {
         let decide = |count: &usize| {
             let agreeing = others[..*count].iter().copied().chain([me]).collect();
-            self.are_decided_by(&agreeing)
+            self.is_quorum(&agreeing)
         };
         (0..others.len()).find(decide).unwrap_or(others.len())
     }
@@ -177,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_few_are_asked_as_decide_in_every_set_of_voters() {
+    fn only_a_minimal_quorum_of_every_voter_set_is_queried() {
         let voters = |sets: &[&[NodeId]]| {
             Voters(sets.iter().map(|ids| ids.iter().copied().collect()).collect())
         };
@@ -194,10 +195,10 @@ mod tests {
             (&[&[1, 2, 3], &[2, 3]], &[2, 3], 2),
             (&[&[2, 3]], &[2], 1),
         ] {
-            assert_eq!(voters(sets).enough_with(1, others), enough, "{sets:?} {others:?}");
+            assert_eq!(voters(sets).quorum_prefix_len(1, others), enough, "{sets:?} {others:?}");
         }
-        assert!(!voters(&[&[1, 2, 3, 4]]).are_decided_by(&BTreeSet::from([1, 2])));
-        assert!(!voters(&[&[1, 2, 3], &[4, 5, 6]]).are_decided_by(&BTreeSet::from([1, 2, 3])));
+        assert!(!voters(&[&[1, 2, 3, 4]]).is_quorum(&BTreeSet::from([1, 2])));
+        assert!(!voters(&[&[1, 2, 3], &[4, 5, 6]]).is_quorum(&BTreeSet::from([1, 2, 3])));
     }
 
     #[derive(Clone, Copy, Debug)]
@@ -209,14 +210,14 @@ mod tests {
 
     /// Queries voters 2, 3 and so on. Returns the result, the elapsed milliseconds, and the voters
     /// that were passed over.
-    async fn asked(others: &[Voter]) -> (bool, u128, Vec<NodeId>) {
+    async fn queries(others: &[Voter]) -> (bool, u128, Vec<NodeId>) {
         let ids: Vec<NodeId> = (2..).take(others.len()).collect();
         let voters = Voters(vec![ids.iter().copied().chain([1]).collect()]);
         let agrees = |id: NodeId| {
             let voter = others[id as usize - 2];
             async move {
                 if let Voter::Silent = voter {
-                    sleep(ANSWER_MAX).await;
+                    sleep(RESPONSE_MAX).await;
                 }
                 (id, matches!(voter, Voter::Agrees))
             }
@@ -224,21 +225,21 @@ mod tests {
         let passed_over = RefCell::new(Vec::new());
         let pass_over = |id| passed_over.borrow_mut().push(id);
         let began = tokio::time::Instant::now();
-        let confirmed = voters.confirm(1, &ids, |_| PATIENCE, agrees, pass_over).await;
+        let confirmed = voters.confirm(1, &ids, |_| HEDGE_DELAY, agrees, pass_over).await;
         (confirmed, began.elapsed().as_millis(), passed_over.into_inner())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_a_voter_that_is_silent_while_others_can_decide() {
+    async fn a_silent_voter_is_skipped_if_others_form_a_quorum() {
         use Voter::{Agrees, Refuses, Silent};
-        let patience = PATIENCE.as_millis();
-        assert_eq!(asked(&[]).await, (true, 0, vec![]));
-        assert_eq!(asked(&[Agrees, Silent]).await, (true, 0, vec![]));
-        assert_eq!(asked(&[Refuses, Agrees]).await, (true, 0, vec![2]));
-        assert_eq!(asked(&[Silent, Agrees]).await, (true, patience, vec![2]));
-        assert_eq!(asked(&[Agrees, Silent, Silent, Agrees]).await, (true, patience, vec![3]));
+        let hedge_delay = HEDGE_DELAY.as_millis();
+        assert_eq!(queries(&[]).await, (true, 0, vec![]));
+        assert_eq!(queries(&[Agrees, Silent]).await, (true, 0, vec![]));
+        assert_eq!(queries(&[Refuses, Agrees]).await, (true, 0, vec![2]));
+        assert_eq!(queries(&[Silent, Agrees]).await, (true, hedge_delay, vec![2]));
+        assert_eq!(queries(&[Agrees, Silent, Silent, Agrees]).await, (true, hedge_delay, vec![3]));
         // Heartbeats decide these cases, because a voter that refuses may still respond to them.
-        assert_eq!(asked(&[Refuses, Refuses]).await, (false, 0, vec![2]));
-        assert_eq!(asked(&[Silent, Refuses]).await, (false, patience, vec![2]));
+        assert_eq!(queries(&[Refuses, Refuses]).await, (false, 0, vec![2]));
+        assert_eq!(queries(&[Silent, Refuses]).await, (false, hedge_delay, vec![2]));
     }
 }

@@ -28,9 +28,9 @@ use crate::types::{LogId, RequestError};
 const ROUND_MAX: Duration = Duration::from_secs(5);
 /// The time allowed for one attempt within a round, beyond the round trips to the leader and to its
 /// quorum.
-const TRY_MARGIN: Duration = Duration::from_millis(300);
+const ATTEMPT_MARGIN: Duration = Duration::from_millis(300);
 /// The minimum timeout of one attempt.
-const TRY_MIN: Duration = Duration::from_millis(1_500);
+const ATTEMPT_MIN: Duration = Duration::from_millis(1_500);
 
 /// The linearizable reads of this node.
 pub struct Reads {
@@ -90,16 +90,18 @@ impl Reads {
         if planted(Fault::StaleReadIndex) {
             return Ok(None);
         }
-        let try_max = TRY_MIN.max(self.replication.round_trip_max() * 2 + TRY_MARGIN);
+        let attempt_max = ATTEMPT_MIN.max(self.replication.round_trip_max() * 2 + ATTEMPT_MARGIN);
         loop {
             let tried = match self.engine.leadership() {
-                Leadership::Local => match timeout(try_max, self.confirm_leadership()).await {
+                Leadership::Local => match timeout(attempt_max, self.confirm_leadership()).await {
                     Ok(confirmed) => confirmed,
                     Err(_) => Err("no quorum answered".to_owned()),
                 },
                 Leadership::Remote { node_id, addr } => {
                     let peer = self.engine.peers().peer(node_id, &addr, Lane::Control);
-                    peer.read_index(try_max).await.map_err(|error: PeerCallError| error.to_string())
+                    peer.read_index(attempt_max)
+                        .await
+                        .map_err(|error: PeerCallError| error.to_string())
                 }
                 Leadership::Unknown => Err("no leader is known".to_owned()),
             };

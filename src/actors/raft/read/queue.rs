@@ -17,7 +17,7 @@ use crate::net::gather;
 use crate::types::{LogId, RequestError};
 
 /// How long a round may delay the next one.
-const APART: Duration = Duration::from_millis(4);
+const ROUND_DELAY_MAX: Duration = Duration::from_millis(4);
 /// The maximum number of rounds in flight.
 const ROUNDS_MAX: usize = 32;
 
@@ -48,12 +48,12 @@ impl ReadQueue {
         // A cancelled predecessor may have consumed the notification for the current waiters.
         self.arrived.notify_one();
         loop {
-            beside(&mut rounds, self.arrived.notified()).await;
+            while_polling(&mut rounds, self.arrived.notified()).await;
             let all_ended = async { while rounds.next().await.is_some() {} };
-            if timeout(APART, all_ended).await.is_err() && rounds.len() >= ROUNDS_MAX {
+            if timeout(ROUND_DELAY_MAX, all_ended).await.is_err() && rounds.len() >= ROUNDS_MAX {
                 rounds.next().await;
             }
-            beside(&mut rounds, gather(|| self.len())).await;
+            while_polling(&mut rounds, gather(|| self.len())).await;
             let waiters = self.take();
             if !waiters.is_empty() {
                 rounds.push(round(waiters));
@@ -71,7 +71,10 @@ impl ReadQueue {
 }
 
 /// Waits for `event` while polling the rounds in flight.
-async fn beside<R: Future<Output = ()>>(rounds: &mut FuturesUnordered<R>, event: impl Future) {
+async fn while_polling<R: Future<Output = ()>>(
+    rounds: &mut FuturesUnordered<R>,
+    event: impl Future,
+) {
     let mut event = pin!(event);
     loop {
         tokio::select! {
@@ -121,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn near_members_are_asked_once_at_a_time_and_far_ones_again_meanwhile() {
+    async fn rounds_overlap_only_when_members_are_distant() {
         assert_eq!(served(100, 0, 1).await, (1, Duration::from_millis(1)), "all at once");
         let (rounds, longest) = served(1_000, 1, 100).await;
         assert!((100..=251).contains(&rounds), "{rounds}");

@@ -63,7 +63,7 @@ pub(super) struct Sent {
 
 impl Acknowledged {
     /// Records that an append is being sent.
-    pub(super) fn sends(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
+    pub(super) fn record_sent(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
         let (vote, before) = (request.vote, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(before);
         Sent { vote, before, last, acknowledged: self.to(vote) }
@@ -146,10 +146,10 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_below_what_was_acknowledged_is_told_once() {
+    fn a_conflict_below_the_acknowledged_index_is_reported_once() {
         let acknowledged = Acknowledged::default();
         let answered = |prev, last, response: &_| {
-            acknowledged.answered(&acknowledged.sends(&append(prev, last)), response)
+            acknowledged.answered(&acknowledged.record_sent(&append(prev, last)), response)
         };
         // Conflicts are normal while a leader probes for the end of a follower's log.
         assert_eq!(answered(9, 9, &CONFLICT), None);
@@ -158,15 +158,15 @@ mod tests {
         let partly = AppendEntriesResponse::PartialSuccess(Some(log_id(7)));
         assert_eq!(answered(6, 9, &partly), None);
         assert_eq!(answered(7, 9, &CONFLICT), Some((log_id(7), log_id(7))));
-        assert_eq!(answered(5, 5, &CONFLICT), None, "it is searched now");
+        assert_eq!(answered(5, 5, &CONFLICT), None, "the leader is probing now");
     }
 
     /// Concurrent appends may arrive out of order.
     #[test]
-    fn a_conflict_of_an_append_sent_before_the_acknowledgement_is_none() {
+    fn a_conflict_of_an_append_sent_before_the_acknowledgement_is_no_loss() {
         let acknowledged = Acknowledged::default();
         let (first, second) =
-            (acknowledged.sends(&append(4, 6)), acknowledged.sends(&append(6, 8)));
+            (acknowledged.record_sent(&append(4, 6)), acknowledged.record_sent(&append(6, 8)));
         assert_eq!(acknowledged.answered(&first, &SUCCESS), None);
         assert_eq!(acknowledged.answered(&second, &CONFLICT), None);
     }
@@ -174,23 +174,23 @@ mod tests {
     #[test]
     fn a_response_that_is_older_than_a_loss_does_not_count() {
         let acknowledged = Acknowledged::default();
-        acknowledged.answered(&acknowledged.sends(&append(4, 6)), &SUCCESS);
+        acknowledged.answered(&acknowledged.record_sent(&append(4, 6)), &SUCCESS);
         let before = acknowledged.losses();
-        acknowledged.answered(&acknowledged.sends(&append(9, 9)), &CONFLICT);
+        acknowledged.answered(&acknowledged.record_sent(&append(9, 9)), &CONFLICT);
         assert!(acknowledged.check_no_loss_since(before).is_ok(), "a probe is no loss");
-        acknowledged.answered(&acknowledged.sends(&append(6, 6)), &CONFLICT);
+        acknowledged.answered(&acknowledged.record_sent(&append(6, 6)), &CONFLICT);
         assert!(acknowledged.check_no_loss_since(before).is_err());
         assert!(acknowledged.check_no_loss_since(acknowledged.losses()).is_ok());
     }
 
     #[test]
-    fn another_leadership_expects_nothing() {
+    fn acknowledgements_to_another_leader_are_ignored() {
         let all = AllAcknowledged::default();
         let (entries, heartbeats) = (all.by(2), all.by(2));
-        entries.answered(&entries.sends(&append(4, 6)), &SUCCESS);
-        let next = heartbeats.sends(&append_of(3, 5, 5));
+        entries.answered(&entries.record_sent(&append(4, 6)), &SUCCESS);
+        let next = heartbeats.record_sent(&append_of(3, 5, 5));
         assert_eq!(heartbeats.answered(&next, &CONFLICT), None);
-        let same = heartbeats.sends(&append(5, 5));
-        assert!(heartbeats.answered(&same, &CONFLICT).is_some(), "whoever finds it");
+        let same = heartbeats.record_sent(&append(5, 5));
+        assert!(heartbeats.answered(&same, &CONFLICT).is_some(), "heartbeats detect it too");
     }
 }

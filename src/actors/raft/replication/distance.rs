@@ -15,7 +15,7 @@ use super::Replication;
 use crate::types::NodeId;
 
 /// How often the round-trip times are checked.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Replication {
     /// Returns the round-trip time to each member that this node has heard from as the leader.
@@ -48,9 +48,9 @@ impl Replication {
     }
 
     /// Logs a warning each time a member's round-trip time comes near the limit.
-    pub async fn warn_of_distances(self: Arc<Self>) {
+    pub async fn warn_of_high_latency(self: Arc<Self>) {
         let allowed = self.round_trip_max();
-        let mut ticks = interval(LOOK_INTERVAL);
+        let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut warned = Vec::new();
         loop {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_thirds_of_what_is_allowed_are_near_it() {
+    fn the_warning_starts_at_two_thirds_of_the_limit() {
         let allowed = Duration::from_millis(600);
         assert!(is_near(Duration::from_millis(400), allowed));
         assert!(!is_near(Duration::from_millis(399), allowed));

@@ -55,7 +55,7 @@ const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(2);
 const NO_SPACE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
-const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(100);
+const HEARTBEAT_GRACE: Duration = Duration::from_millis(100);
 
 /// Creates openraft's clients for each peer.
 pub struct Network {
@@ -153,7 +153,7 @@ impl PeerNetwork {
         // A follower responds only after its pending writes. Its vote shows sooner that it still
         // follows this leader.
         let follows = async {
-            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_PATIENCE).await;
+            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_GRACE).await;
             lane.last_vote(limit).await.is_ok_and(|vote| vote.is_some_and(is_ours))
         };
         tokio::select! {
@@ -171,7 +171,7 @@ impl PeerNetwork {
         rpc: &raft::AppendEntriesRequest<TypeConfig>,
         limit: Duration,
     ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
-        let (sent, losses) = (self.acknowledged.sends(rpc), self.acknowledged.losses());
+        let (sent, losses) = (self.acknowledged.record_sent(rpc), self.acknowledged.losses());
         let response = lane.append(append_request(rpc), limit).await?;
         self.acknowledged.check_no_loss_since(losses)?;
         if let AppendResponse::Success { awaits_commits } = response {
@@ -315,7 +315,7 @@ impl PeerNetwork {
             // On a low-bandwidth link, concurrent appends would only delay each other.
             let distance = || control.distance().filter(|_| self.acknowledged.window.is_open());
             let (done, outcome) = pipeline.next(distance, send).await?;
-            let outcome = if is_first { outcome } else { behind_another(outcome) };
+            let outcome = if is_first { outcome } else { pipelined_outcome(outcome) };
             Some((outcome, done.then_some((pipeline, control, false))))
         })
     }
@@ -431,7 +431,7 @@ fn append_response(reply: AppendResponse) -> raft::AppendEntriesResponse<TypeCon
 /// conflict then only means that this append arrived first. openraft would conclude that the
 /// follower lost acknowledged entries, so it gets a network error instead and resends the append.
 /// If the follower did lose entries, the first append of the next stream detects that.
-fn behind_another(
+fn pipelined_outcome(
     outcome: Rpc<StreamAppendResult<TypeConfig>>,
 ) -> Rpc<StreamAppendResult<TypeConfig>> {
     match outcome {
@@ -502,12 +502,12 @@ mod tests {
     #[test]
     fn an_append_that_overtook_another_is_no_conflict() {
         let at = log_id_to_openraft(&LogId { term: 1, index: 9 });
-        let conflict = behind_another(Ok(Err(StreamAppendError::Conflict(at))));
+        let conflict = pipelined_outcome(Ok(Err(StreamAppendError::Conflict(at))));
         assert!(matches!(conflict, Err(RPCError::Network(_))), "{conflict:?}");
-        let done = behind_another(Ok(Ok(Some(at))));
+        let done = pipelined_outcome(Ok(Ok(Some(at))));
         assert!(matches!(done, Ok(Ok(Some(_)))), "{done:?}");
         let vote = RaftVote::new(2, 3);
-        let deposed = behind_another(Ok(Err(StreamAppendError::HigherVote(vote))));
+        let deposed = pipelined_outcome(Ok(Err(StreamAppendError::HigherVote(vote))));
         assert!(matches!(deposed, Ok(Err(StreamAppendError::HigherVote(_)))), "{deposed:?}");
     }
 }

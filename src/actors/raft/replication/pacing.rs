@@ -37,7 +37,7 @@ const SPARE_DELAY: Duration = Duration::from_millis(4);
 #[derive(Debug, Default)]
 pub(super) struct Urgency {
     has_waiters: AtomicBool,
-    waiter_came: Notify,
+    waiter_arrived: Notify,
     is_spare: AtomicBool,
 }
 
@@ -46,7 +46,7 @@ impl Urgency {
     pub(super) fn set_has_waiters(&self, has_waiters: bool) {
         self.has_waiters.store(has_waiters, Relaxed);
         if has_waiters {
-            self.waiter_came.notify_waiters();
+            self.waiter_arrived.notify_waiters();
         }
     }
 
@@ -59,9 +59,9 @@ impl Urgency {
 
     /// Waits for `delay`, or until the follower has a waiter for commits.
     async fn wait(&self, delay: Duration) {
-        let waiter_came = self.waiter_came.notified();
+        let waiter_arrived = self.waiter_arrived.notified();
         if !self.has_waiters.load(Relaxed) {
-            let _ = timeout(delay, waiter_came).await;
+            let _ = timeout(delay, waiter_arrived).await;
         }
     }
 }
@@ -86,14 +86,14 @@ where
         }
         let mut request = requests.next().await?;
         if is_notice(&request) && !is_spare {
-            request = overtaken(request, &mut requests, is_notice, urgency).await;
+            request = delay_notice(request, &mut requests, is_notice, urgency).await;
         }
         Some((request, requests))
     })
 }
 
 /// Delays a notice. Returns the request to send, which is the notice or one that superseded it.
-async fn overtaken<R, S: Stream<Item = R> + Unpin>(
+async fn delay_notice<R, S: Stream<Item = R> + Unpin>(
     notice: R,
     requests: &mut Fuse<S>,
     is_notice: fn(&R) -> bool,
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn entries_that_follow_soon_take_the_place_of_a_notice() {
+    async fn entries_that_follow_soon_supersede_a_notice() {
         let (passed, _) = run(9, Duration::from_micros(100), false).await;
         let mut expected: Vec<Request> = (0..9).map(|write| (1, write)).collect();
         expected.push((0, 9));
@@ -152,14 +152,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_leaves_when_nothing_follows_soon() {
+    async fn a_notice_is_sent_when_nothing_follows_soon() {
         let (passed, took) = run(9, NOTICE_DELAY * 5, false).await;
         assert_eq!(passed.len(), 18);
         assert_eq!(took, NOTICE_DELAY * 5 * 9, "it is held while the next write is waited for");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_that_somebody_waits_for_is_not_held() {
+    async fn a_notice_with_a_waiter_is_not_delayed() {
         let waiters = crate::budget::Budget::default();
         let (one, other) = (waiters.reserve(1), waiters.reserve(1));
         drop(one);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_delayed_append_leaves_as_soon_as_somebody_waits() {
+    async fn a_delayed_append_is_sent_as_soon_as_a_waiter_arrives() {
         for (request, committed) in [((0, 1), 0..=0), ((0, 1), 0..=1), ((1, 1), 0..=1)] {
             let (began, urgency) = (Instant::now(), Urgency::default());
             urgency.acknowledged(1, committed);

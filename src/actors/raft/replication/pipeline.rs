@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep_until};
 use crate::failpoint::stretched;
 
 /// The maximum number of requests in flight to one follower.
-const UNDER_WAY_MAX: usize = 16;
+const IN_FLIGHT_MAX: usize = 16;
 
 /// No further request is sent to a follower while this many bytes are in flight.
-const BYTES_UNDER_WAY_MAX: usize = 8 * 1_024 * 1_024;
+const IN_FLIGHT_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 
 /// The round-trip time from which appends are pipelined.
 pub(super) const FAR: Duration = Duration::from_millis(3);
@@ -35,7 +35,7 @@ pub(super) const FAR: Duration = Duration::from_millis(3);
 /// A stream of requests, and those of them that are in flight.
 pub(super) struct Pipeline<R, F: Future> {
     requests: R,
-    under_way: FuturesOrdered<F>,
+    in_flight: FuturesOrdered<F>,
     /// The size of each request in flight.
     bytes: VecDeque<usize>,
     sent_at: Instant,
@@ -49,7 +49,7 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
     pub(super) fn new(requests: R) -> Self {
         Self {
             requests,
-            under_way: FuturesOrdered::new(),
+            in_flight: FuturesOrdered::new(),
             bytes: VecDeque::new(),
             sent_at: Instant::now(),
             exhausted: false,
@@ -77,7 +77,7 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
             };
             tokio::select! {
                 biased;
-                Some(outcome) = self.under_way.next() => {
+                Some(outcome) = self.in_flight.next() => {
                     self.bytes.pop_front();
                     self.answered = true;
                     return Some(outcome);
@@ -85,9 +85,9 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
                 request = request, if !self.exhausted => match request {
                     None => self.exhausted = true,
                     Some(request) => {
-                        let (bytes, begun) = send(request);
+                        let (bytes, started) = send(request);
                         self.bytes.push_back(bytes);
-                        self.under_way.push_back(begun);
+                        self.in_flight.push_back(started);
                         self.sent_at = Instant::now();
                     }
                 },
@@ -97,17 +97,17 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
     }
 
     fn turn(&self, distance: Option<Duration>) -> Turn {
-        if self.under_way.is_empty() {
+        if self.in_flight.is_empty() {
             return Turn::Now;
         }
         let Some(distance) = distance.filter(|distance| *distance >= stretched(FAR)) else {
             return Turn::AfterAResponse;
         };
-        let has_room = self.answered
-            && self.under_way.len() < UNDER_WAY_MAX
-            && self.bytes.iter().sum::<usize>() < BYTES_UNDER_WAY_MAX;
-        match has_room {
-            true => Turn::At(self.sent_at + distance / UNDER_WAY_MAX as u32),
+        let has_capacity = self.answered
+            && self.in_flight.len() < IN_FLIGHT_MAX
+            && self.bytes.iter().sum::<usize>() < IN_FLIGHT_BYTES_MAX;
+        match has_capacity {
+            true => Turn::At(self.sent_at + distance / IN_FLIGHT_MAX as u32),
             false => Turn::AfterAResponse,
         }
     }
@@ -136,18 +136,18 @@ mod tests {
 
     /// Sends `count` requests of `bytes` each. Returns the peak number in flight, and the outcomes.
     async fn run(count: usize, bytes: usize, distance: Option<Duration>) -> (usize, Vec<usize>) {
-        let under_way = Arc::new(AtomicUsize::new(0));
+        let in_flight = Arc::new(AtomicUsize::new(0));
         let most = Arc::new(AtomicUsize::new(0));
         let mut pipeline = Pipeline::new(stream::iter(0..count));
         let mut outcomes = Vec::new();
         let send = |request: usize| {
-            let now = under_way.fetch_add(1, Ordering::Relaxed) + 1;
+            let now = in_flight.fetch_add(1, Ordering::Relaxed) + 1;
             most.fetch_max(now, Ordering::Relaxed);
-            let under_way = under_way.clone();
+            let in_flight = in_flight.clone();
             let answered = async move {
                 // Later responses would overtake earlier ones.
                 sleep(ROUND_TRIP - Duration::from_millis(request as u64 % 7)).await;
-                under_way.fetch_sub(1, Ordering::Relaxed);
+                in_flight.fetch_sub(1, Ordering::Relaxed);
                 request
             };
             (bytes, Box::pin(answered))
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn to_a_near_follower_one_request_is_under_way() {
+    async fn a_nearby_follower_has_one_request_in_flight() {
         for distance in [None, Some(FAR / 2)] {
             let (most, outcomes) = run(50, 1, distance).await;
             assert_eq!((most, outcomes), (1, (0..50).collect()));
@@ -175,23 +175,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn to_a_far_follower_several_are_and_their_outcomes_keep_their_order() {
+    async fn requests_to_a_distant_follower_are_pipelined_in_order() {
         let (most, _) = run(1, 1, Some(ROUND_TRIP)).await;
         assert_eq!(most, 1);
         let began = Instant::now();
         let (most, outcomes) = run(160, 1, Some(ROUND_TRIP)).await;
         assert_eq!(outcomes, (0..160).collect::<Vec<_>>());
-        assert!((10..=UNDER_WAY_MAX).contains(&most), "{most}");
+        assert!((10..=IN_FLIGHT_MAX).contains(&most), "{most}");
         assert!(began.elapsed() < ROUND_TRIP * 20, "{:?}", began.elapsed());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_more_than_the_limits_are_under_way() {
+    async fn requests_in_flight_stay_within_the_limits() {
         // The responses are much slower than the measured round trip, so only the limits restrain
         // the requests.
         let (most, _) = run(100, 1, Some(FAR)).await;
-        assert_eq!(most, UNDER_WAY_MAX);
-        let (most, _) = run(100, BYTES_UNDER_WAY_MAX / 2, Some(FAR)).await;
+        assert_eq!(most, IN_FLIGHT_MAX);
+        let (most, _) = run(100, IN_FLIGHT_BYTES_MAX / 2, Some(FAR)).await;
         assert_eq!(most, 2);
     }
 }

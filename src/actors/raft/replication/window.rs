@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The smallest window. One entry is always sent, whatever its size.
 const BYTES_MIN: usize = 32 * 1_024;
 /// The bytes per second of a low-bandwidth link. A large entry's timeout assumes at most this rate.
-const THIN_BYTES: usize = 160 * 1_024;
+const SLOW_LINK_BYTES: usize = 160 * 1_024;
 /// A window of this size is fully open, and no longer limits appends.
 const BYTES_OPEN: usize = 8 * 1_024 * 1_024;
 /// A faster response widens the window, and one that takes four times as long narrows it.
@@ -45,7 +45,7 @@ impl Window {
     /// Returns how much longer to wait for an append whose largest entry has `bytes`. An entry cannot be
     /// split, so giving up early would only send it again.
     pub(super) fn extra_time(&self, bytes: usize) -> Duration {
-        Duration::from_secs((bytes / self.0.load(Relaxed).min(THIN_BYTES)) as u64)
+        Duration::from_secs((bytes / self.0.load(Relaxed).min(SLOW_LINK_BYTES)) as u64)
     }
 
     /// Records that an append of `bytes` got its response after `took`. A small append says little

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::batch_queue::BatchQueue;
-use super::long_writes::Attempt;
+use super::large_writes::Attempt;
 use super::space::adds;
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::sizes::WireSize as _;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_is_large_or_long_or_returns_values_goes_alone() {
+    fn a_write_that_is_large_or_slow_or_returns_values_is_not_batched() {
         let txn = |operation| {
             Operation::Txn(TxnRequest { failure: vec![operation], ..TxnRequest::default() })
         };

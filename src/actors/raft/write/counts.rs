@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proposal_that_is_given_up_is_not_pending_for_ever() {
+    fn an_abandoned_proposal_is_no_longer_pending() {
         let counts = ProposalCounts::default();
         let (answered, given_up) = (counts.begin(5), counts.begin(7));
         assert_eq!((counts.read().pending, counts.pending_bytes()), (2, 12));

@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How often to check whether the flusher has caught up.
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 /// The longest pause between two steps.
-const REST_MAX: Duration = Duration::from_millis(250);
+const STEP_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// If a step takes longer to apply, the next one has half as many keys.
 const STEP_LONG: Duration = Duration::from_millis(8);
 /// If a step takes less time to apply, the next one has twice as many keys.
@@ -36,7 +36,7 @@ const STEP_SHORT: Duration = Duration::from_millis(3);
 /// The minimum number of keys in a step, and the number in the first step.
 const STEP_KEYS_MIN: u64 = 64;
 /// How long a caller waits at most before it gets a progress report.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the size of the next step, given the size and the duration of the last one.
 fn next_keys(keys: u64, took: Duration) -> u64 {
@@ -97,7 +97,7 @@ impl Writes {
         }
         crate::failpoint::crash_point("delete.after_step");
         if self.proposals.read().pending > 0 {
-            sleep(started.elapsed().min(REST_MAX)).await;
+            sleep(started.elapsed().min(STEP_PAUSE_MAX)).await;
         }
         true
     }
@@ -114,7 +114,7 @@ impl Writes {
                 // delete continues.
                 let now = Instant::now();
                 let half = deadline.saturating_duration_since(now) / 2;
-                let latest = now + half.min(TELL_EVERY);
+                let latest = now + half.min(PROGRESS_INTERVAL);
                 let deleted = Box::pin(self.await_delete(revision, latest)).await?;
                 let response = DeleteRangeResponse { revision, deleted, prev_kvs: Vec::new() };
                 Ok(OperationResponse::DeleteRange(response))

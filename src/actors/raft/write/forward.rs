@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Writes;
 use super::batches::{Leader, Queued, batches, may_batch};
-use super::long_writes::Attempt;
+use super::large_writes::Attempt;
 use super::propose::{late, unknown};
 use crate::rpc::peer::{
     AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, Lane, PeerCallError, PeerConnection,
@@ -31,7 +31,7 @@ use crate::types::{NodeId, RequestError};
 const FOLLOW_MAX: Duration = Duration::from_secs(1);
 
 /// How long a former leader may still take to respond to a forwarded write.
-const REPLACED_PATIENCE: Duration = Duration::from_millis(300);
+const REPLACED_GRACE: Duration = Duration::from_millis(300);
 
 impl Writes {
     pub(super) async fn forward(
@@ -133,7 +133,7 @@ impl Writes {
     async fn replaced(&self, leader: NodeId) -> PeerCallError {
         loop {
             let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
-            sleep(REPLACED_PATIENCE).await;
+            sleep(REPLACED_GRACE).await;
             if is_replaced {
                 return PeerCallError::Lost { reason: "another node leads".to_owned() };
             }

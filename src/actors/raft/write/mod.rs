@@ -10,7 +10,7 @@ mod batches;
 mod counts;
 mod deletes;
 mod forward;
-mod long_writes;
+mod large_writes;
 mod propose;
 mod queue;
 mod scans;
@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use self::batches::ForwardQueue;
 use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
-use self::long_writes::LongWrites;
+use self::large_writes::LargeWrites;
 use self::queue::ProposalQueue;
 use self::scans::LongScans;
 use self::space::Limits;
@@ -43,7 +43,7 @@ pub struct Writes {
     proposals: ProposalCounts,
     queue: ProposalQueue,
     forwards: ForwardQueue,
-    long_writes: LongWrites,
+    large_writes: LargeWrites,
     limits: Limits,
     scans: LongScans,
     /// The index of the last forwarded write that this node did not apply in time.
@@ -61,7 +61,7 @@ impl Writes {
         tasks: Tasks,
     ) -> Self {
         let (proposals, queue, limits, scans, late_for) = Default::default();
-        let long_writes = LongWrites::new(tasks);
+        let large_writes = LargeWrites::new(tasks);
         Self {
             engine,
             clock,
@@ -71,7 +71,7 @@ impl Writes {
             proposals,
             queue,
             forwards: ForwardQueue::default(),
-            long_writes,
+            large_writes,
             limits,
             scans,
             late_for,

@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
 use super::counts::Pending;
-use super::long_writes::{Attempt, Outcome};
+use super::large_writes::{Attempt, Outcome};
 use super::queue::ProposedEntry;
 use crate::actors::raft::engine::Leadership;
 use crate::clock;
-use crate::consensus::{EncodedCommands, Told, TypeConfig};
+use crate::consensus::{EncodedCommands, OutcomeCallback, TypeConfig};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::telemetry::SlowPart;
 use crate::types::entry_commands::join_commands;
@@ -70,7 +70,7 @@ impl Writes {
         if Instant::now() >= deadline {
             return Attempt::Done(Err(RequestError::DeadlinePassed));
         }
-        if let Some(earlier) = self.long_writes.joined(write) {
+        if let Some(earlier) = self.large_writes.joined(write) {
             return attempted(earlier, deadline).await;
         }
         let format = match self.members.format_for(&write.operation) {
@@ -95,7 +95,7 @@ impl Writes {
         };
         let written = committed(outcome, pending);
         let began = clock::monotonic();
-        let attempt = match self.long_writes.begin(write, written) {
+        let attempt = match self.large_writes.begin(write, written) {
             Ok(outcome) => attempted(outcome, deadline).await,
             Err(written) => timeout_at(deadline, written).await.unwrap_or_else(|_| late()),
         };
@@ -116,17 +116,19 @@ impl Writes {
                 proposals = self.queue.next() => proposals,
                 () = &mut stopped => return self.queue.close(),
             };
-            for ProposedEntry { proposals, room } in proposals {
-                let (commands, waiting): (Vec<_>, Vec<_>) =
-                    proposals.into_iter().map(|proposal| (proposal.command, proposal.told)).unzip();
+            for ProposedEntry { proposals, permit } in proposals {
+                let (commands, waiting): (Vec<_>, Vec<_>) = proposals
+                    .into_iter()
+                    .map(|proposal| (proposal.command, proposal.responder))
+                    .unzip();
                 let commands = EncodedCommands(join_commands(&commands));
-                let told = Told::new(move |written| {
-                    tell(waiting, written);
-                    drop(room);
+                let responder = OutcomeCallback::new(move |written| {
+                    send_results(waiting, written);
+                    drop(permit);
                 });
                 // If consensus has stopped, the responder is dropped, which fails the waiting
                 // callers.
-                let _ = self.engine.raft().client_write_ff(commands, Some(told)).await;
+                let _ = self.engine.raft().client_write_ff(commands, Some(responder)).await;
             }
         }
     }
@@ -143,19 +145,19 @@ impl Writes {
 }
 
 /// Sends each waiting caller the result of its command.
-fn tell(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResult<TypeConfig>) {
+fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResult<TypeConfig>) {
     // Sending fails harmlessly if a caller has given up.
     match written {
         Ok(written) => {
             let index = written.log_id.index;
-            for (waits, response) in waiting.into_iter().zip(written.data.0) {
+            for (caller, response) in waiting.into_iter().zip(written.data.0) {
                 let applied = response.map(|response| AppliedWrite { index, response });
-                let _ = waits.send(Attempt::Done(applied.map_err(RequestError::from)));
+                let _ = caller.send(Attempt::Done(applied.map_err(RequestError::from)));
             }
         }
         Err(error) => {
-            for waits in waiting {
-                let _ = waits.send(refused(&error));
+            for caller in waiting {
+                let _ = caller.send(refused(&error));
             }
         }
     }

@@ -17,13 +17,13 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::batch_queue::BatchQueue;
-use super::long_writes::Attempt;
+use super::large_writes::Attempt;
 use crate::budget::{Budget, Reservation};
 use crate::types::entry_commands::LENGTH_BYTES;
 
 /// The maximum total size of the commands in flight, which equals what a node admits from its
 /// clients at once. It is reached only when consensus is stalled, for example by its disk.
-const UNDER_WAY_BYTES_MAX: usize = 256 * 1_024 * 1_024;
+const IN_FLIGHT_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 
 /// The maximum number of commands in an entry. The state is flushed only between entries.
 const ENTRY_COMMANDS_MAX: usize = 64;
@@ -34,12 +34,12 @@ const ENTRY_BYTES_MAX: usize = 64 * 1_024;
 /// The commands that have not been submitted yet.
 pub(super) struct ProposalQueue {
     waiting: BatchQueue<Proposal>,
-    under_way_bytes: Budget,
+    in_flight_bytes: Budget,
 }
 
 impl Default for ProposalQueue {
     fn default() -> Self {
-        Self { waiting: BatchQueue::default(), under_way_bytes: Budget::new(UNDER_WAY_BYTES_MAX) }
+        Self { waiting: BatchQueue::default(), in_flight_bytes: Budget::new(IN_FLIGHT_BYTES_MAX) }
     }
 }
 
@@ -48,7 +48,7 @@ impl Default for ProposalQueue {
 pub(super) struct ProposedEntry {
     pub(super) proposals: Vec<Proposal>,
     /// Their share of the in-flight budget. Drop it once their outcome is known.
-    pub(super) room: Reservation,
+    pub(super) permit: Reservation,
 }
 
 /// A command, and the channel for its outcome.
@@ -57,7 +57,7 @@ pub(super) struct Proposal {
     pub(super) command: Bytes,
     /// Whether it may be slow to apply.
     pub(super) may_take_long: bool,
-    pub(super) told: oneshot::Sender<Attempt>,
+    pub(super) responder: oneshot::Sender<Attempt>,
 }
 
 impl ProposalQueue {
@@ -68,20 +68,20 @@ impl ProposalQueue {
         command: Bytes,
         may_take_long: bool,
     ) -> Option<oneshot::Receiver<Attempt>> {
-        let (bytes, (told, outcome)) = (command.len(), oneshot::channel());
-        let proposal = Proposal { command, may_take_long, told };
-        self.waiting.push(proposal, |_| self.under_way_bytes.try_take(bytes)).map(|()| outcome)
+        let (bytes, (responder, outcome)) = (command.len(), oneshot::channel());
+        let proposal = Proposal { command, may_take_long, responder };
+        self.waiting.push(proposal, |_| self.in_flight_bytes.try_take(bytes)).map(|()| outcome)
     }
 
     /// Waits for commands, and returns all that arrive together, grouped into entries.
     pub(super) async fn next(&self) -> Vec<ProposedEntry> {
         let commands = self.waiting.next().await;
-        let with_room = |proposals: Vec<Proposal>| {
+        let with_permit = |proposals: Vec<Proposal>| {
             let bytes = proposals.iter().map(|proposal| proposal.command.len()).sum();
-            let room = self.under_way_bytes.adopt(bytes);
-            ProposedEntry { proposals, room }
+            let permit = self.in_flight_bytes.adopt(bytes);
+            ProposedEntry { proposals, permit }
         };
-        entries(commands).into_iter().map(with_room).collect()
+        entries(commands).into_iter().map(with_permit).collect()
     }
 
     /// Rejects further commands, and drops the queued ones.
@@ -94,18 +94,18 @@ impl ProposalQueue {
 fn entries(commands: Vec<Proposal>) -> Vec<Vec<Proposal>> {
     let mut entries: Vec<Vec<Proposal>> = Vec::new();
     // The free space in the last entry. It is 0 if that entry may not be shared.
-    let mut room = 0;
+    let mut free_bytes = 0;
     for proposal in commands {
         let bytes = LENGTH_BYTES + proposal.command.len();
         let shares = !proposal.may_take_long && bytes <= ENTRY_BYTES_MAX;
         match entries.last_mut() {
-            Some(entry) if shares && bytes <= room && entry.len() < ENTRY_COMMANDS_MAX => {
+            Some(entry) if shares && bytes <= free_bytes && entry.len() < ENTRY_COMMANDS_MAX => {
                 entry.push(proposal);
-                room -= bytes;
+                free_bytes -= bytes;
             }
             _ => {
                 entries.push(vec![proposal]);
-                room = if shares { ENTRY_BYTES_MAX - bytes } else { 0 };
+                free_bytes = if shares { ENTRY_BYTES_MAX - bytes } else { 0 };
             }
         }
     }
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn what_is_ready_together_goes_together() {
+    async fn commands_that_are_ready_together_share_an_entry() {
         let queue = Arc::new(ProposalQueue::default());
         // This runs on the runtime's only worker, as do the tasks that it spawns.
         let taken = tokio::spawn(async move {
@@ -134,16 +134,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_command_that_finds_no_room_is_not_taken() {
+    async fn a_command_beyond_the_in_flight_limit_is_rejected() {
         let queue = ProposalQueue::default();
-        let half = Bytes::from(vec![0; UNDER_WAY_BYTES_MAX / 2]);
+        let half = Bytes::from(vec![0; IN_FLIGHT_BYTES_MAX / 2]);
         let push = |command| queue.push(command, false);
         assert!(push(half.clone()).is_some() && push(half.clone()).is_some());
         assert!(push(Bytes::from_static(b"more")).is_none());
-        let mut handed_over = queue.next().await;
-        assert_eq!(handed_over.len(), 2);
-        assert!(push(half.clone()).is_none(), "nobody knows yet what became of them");
-        drop(handed_over.pop());
+        let mut submitted = queue.next().await;
+        assert_eq!(submitted.len(), 2);
+        assert!(push(half.clone()).is_none(), "their outcome is still unknown");
+        drop(submitted.pop());
         assert!(push(half.clone()).is_some());
         assert!(push(half.clone()).is_none());
         queue.close();
@@ -154,8 +154,8 @@ mod tests {
     fn short_commands_share_an_entry_within_its_bounds_and_the_others_do_not() {
         let lengths = |commands: &[(usize, bool)]| {
             let proposal = |&(bytes, may_take_long)| {
-                let (told, _) = oneshot::channel();
-                Proposal { command: vec![1; bytes].into(), may_take_long, told }
+                let (responder, _) = oneshot::channel();
+                Proposal { command: vec![1; bytes].into(), may_take_long, responder }
             };
             let entries = entries(commands.iter().map(proposal).collect());
             entries.iter().map(Vec::len).collect::<Vec<_>>()

@@ -38,8 +38,8 @@ impl LongScans {
     fn take(&self, request: &TxnRequest) -> Option<Scanned> {
         let mut finished = self.finished.lock();
         finished.retain(|(_, _, at)| at.elapsed() < WAIT_MAX);
-        let place = finished.iter().position(|(scanned, ..)| scanned == request)?;
-        finished.remove(place).map(|(_, scanned, _)| scanned)
+        let position = finished.iter().position(|(scanned, ..)| scanned == request)?;
+        finished.remove(position).map(|(_, scanned, _)| scanned)
     }
 
     /// Returns `None` for a transaction that is short, or that the state machine rejects without a

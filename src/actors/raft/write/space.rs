@@ -23,9 +23,9 @@ use crate::types::{
 };
 
 /// How often a node measures its space, and the leader queries the other members.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval while a state that is near a limit is changing.
-const ASK_SOON: Duration = Duration::from_millis(100);
+const MEASURE_INTERVAL_URGENT: Duration = Duration::from_millis(100);
 /// How long after space has run out writes wait for more before they are rejected.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks again.
@@ -33,10 +33,10 @@ const WAIT_POLL: Duration = Duration::from_millis(20);
 
 /// The leader's knowledge of the members' space limits.
 #[derive(Debug, Default)]
-pub(super) struct Limits(Mutex<Known>);
+pub(super) struct Limits(Mutex<KnownLimits>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct KnownLimits {
     strictest: Option<Peer>,
     /// The size at which history is compacted to free space, in addition to this member's capacity.
     history_limit: Option<u64>,
@@ -67,7 +67,7 @@ impl Writes {
             let is_near = all.any(|space| is_near(space.used_bytes, space.limit_bytes));
             let is_urgent = waits || is_counting || is_writing && is_near;
             tokio::select! {
-                () = sleep(if is_urgent { ASK_SOON } else { ASK_EVERY }) => {}
+                () = sleep(if is_urgent { MEASURE_INTERVAL_URGENT } else { MEASURE_INTERVAL }) => {}
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
@@ -227,7 +227,7 @@ mod tests {
     use crate::types::{CompactRequest, DeleteRangeRequest, KeyRange, PutRequest};
 
     #[test]
-    fn what_frees_room_does_not_add() {
+    fn deletes_and_compactions_do_not_count_as_adding_data() {
         let delete = DeleteRangeRequest { range: KeyRange::all(), prev_kv: false };
         let deletes = TxnRequest {
             success: vec![TxnOperation::DeleteRange(delete.clone())],

@@ -53,11 +53,11 @@ const _: () = assert!(STEP_MAX.as_millis() >= 2 * TICK.as_millis());
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum age of the last tick when the clock is read.
-const LOOK_AGE_MAX: Duration = Duration::from_millis(10);
+const TICK_AGE_MAX: Duration = Duration::from_millis(10);
 
 /// How long expiry waits beyond a deadline. It covers the age of the reading at the start of the
 /// TTL, one jump of a faulty monotonic clock, and a millisecond of rounding.
-const MARGIN_MS: u64 = (LOOK_AGE_MAX.as_millis() + STEP_MAX.as_millis()) as u64 + 1;
+const MARGIN_MS: u64 = (TICK_AGE_MAX.as_millis() + STEP_MAX.as_millis()) as u64 + 1;
 
 /// The margin for a TTL that started under an earlier leader. That leader may have run an older
 /// release, whose readings lagged by up to 1.2 s and caught up later.
@@ -66,9 +66,9 @@ const INHERITED_MARGIN_MS: u64 = 1_200;
 /// One node's reading of the replicated clock.
 #[derive(Debug)]
 pub(super) struct ReplicatedClock {
-    made_at: Instant,
+    created_at: Instant,
     /// The time of the last tick, in milliseconds after `created_at`.
-    looked_ms: AtomicU64,
+    ticked_ms: AtomicU64,
     /// The replicated time at the last tick, in milliseconds. It is 0 unless this node leads.
     leading_ms: AtomicU64,
     leader_term: Mutex<Option<LeaderTerm>>,
@@ -83,7 +83,7 @@ struct LeaderTerm {
     /// The latest time inherited from earlier leaders.
     inherited: Duration,
     /// When the last tick happened.
-    looked_at: Instant,
+    ticked_at: Instant,
     /// The instant up to which a quorum has confirmed this node's leadership.
     confirmed: Instant,
     /// How much time may be counted without a new confirmation. A confirmation adds the time that
@@ -94,13 +94,13 @@ struct LeaderTerm {
 impl LeaderTerm {
     fn begin(term: u64, time: Duration, now: Instant) -> Self {
         let credit = UNCONFIRMED_MAX;
-        Self { term, time, inherited: time, looked_at: now, confirmed: now, credit }
+        Self { term, time, inherited: time, ticked_at: now, confirmed: now, credit }
     }
 
     /// Counts the time since the last tick.
     fn count(&mut self, confirmed: Option<Instant>, now: Instant) {
-        let passed = now.saturating_duration_since(self.looked_at);
-        self.looked_at += passed;
+        let passed = now.saturating_duration_since(self.ticked_at);
+        self.ticked_at += passed;
         let Some(confirmed) = confirmed else { return };
         let covered = confirmed.saturating_duration_since(self.confirmed);
         self.confirmed += covered;
@@ -128,21 +128,22 @@ pub(super) struct Leads {
 
 impl Default for ReplicatedClock {
     fn default() -> Self {
-        let (looked_ms, leading_ms) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { made_at: monotonic(), looked_ms, leading_ms, leader_term: Mutex::default() }
+        let (ticked_ms, leading_ms) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self { created_at: monotonic(), ticked_ms, leading_ms, leader_term: Mutex::default() }
     }
 }
 
 impl ReplicatedClock {
     /// Returns whether the clock must [tick](Self::tick) before it is read. Otherwise a new lease
     /// could start from a stale reading, and expire that much early.
-    pub(super) fn is_late(&self, now: Instant) -> bool {
-        let age_ms = self.since_made_ms(now).saturating_sub(self.looked_ms.load(Ordering::Acquire));
-        age_ms >= to_ms(LOOK_AGE_MAX)
+    pub(super) fn needs_tick(&self, now: Instant) -> bool {
+        let age_ms =
+            self.since_created_ms(now).saturating_sub(self.ticked_ms.load(Ordering::Acquire));
+        age_ms >= to_ms(TICK_AGE_MAX)
     }
 
-    fn since_made_ms(&self, now: Instant) -> u64 {
-        to_ms(now.saturating_duration_since(self.made_at))
+    fn since_created_ms(&self, now: Instant) -> u64 {
+        to_ms(now.saturating_duration_since(self.created_at))
     }
 
     /// Counts the time since the last tick, if the node leads. `observed_ms` is the time of the
@@ -162,7 +163,7 @@ impl ReplicatedClock {
         let leading_ms = leader_term.as_ref().map_or(0, |current| to_ms(current.time));
         self.leading_ms.store(leading_ms, Ordering::Relaxed);
         // This comes last, so that a thread that sees this tick also sees its reading.
-        self.looked_ms.fetch_max(self.since_made_ms(now), Ordering::Release);
+        self.ticked_ms.fetch_max(self.since_created_ms(now), Ordering::Release);
     }
 
     /// Returns the applied time, or the leader's own count if that is later.

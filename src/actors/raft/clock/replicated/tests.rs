@@ -52,7 +52,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
-fn it_counts_the_time_of_a_confirmed_leader_from_what_the_state_has_seen() {
+fn a_confirmed_leader_counts_from_the_applied_time() {
     let mut node = Node::new();
     assert_eq!(node.lead(1, MINUTE, 5_000), 65_000);
     assert_eq!(node.clock.unwritten_ms(5_000), 60_000);
@@ -62,7 +62,7 @@ fn it_counts_the_time_of_a_confirmed_leader_from_what_the_state_has_seen() {
 }
 
 #[test]
-fn it_stands_on_a_node_that_follows_whatever_its_own_clock_does() {
+fn the_clock_does_not_advance_on_a_follower() {
     let mut node = Node::with_rate(1_000.0);
     node.follow(24 * HOUR, 7_000);
     assert_eq!(node.clock.now_ms(7_000), 7_000);
@@ -84,11 +84,11 @@ fn a_leader_without_a_quorum_stops_counting_and_does_not_catch_up() {
 }
 
 #[test]
-fn confirmations_that_all_arrive_late_do_not_slow_it() {
+fn consistently_late_confirmations_do_not_slow_the_clock() {
     let mut node = Node::new();
     let before = node.lead(1, MINUTE, 0);
-    let mut lag_for = |looks| {
-        for _ in 0..looks {
+    let mut lag_for = |ticks| {
+        for _ in 0..ticks {
             node.pass(TICK);
             let confirmed = node.now.checked_sub(UNCONFIRMED_MAX * 3);
             node.clock.tick(Some(Leads { term: 1, confirmed }), before, node.now);
@@ -100,7 +100,7 @@ fn confirmations_that_all_arrive_late_do_not_slow_it() {
 }
 
 #[test]
-fn what_an_older_release_began_by_a_lagging_reading_does_not_end_early() {
+fn a_lease_from_a_lagging_older_release_does_not_expire_early() {
     // The old leader read 5,000 when the time was 6,200. It then caught up and immediately
     // transferred leadership.
     let mut node = Node::new();
@@ -120,7 +120,7 @@ fn a_leader_that_was_frozen_adds_one_step() {
 }
 
 #[test]
-fn a_term_that_nobody_confirmed_adds_nothing_and_the_next_begins_anew() {
+fn an_unconfirmed_term_adds_no_time() {
     let mut node = Node::new();
     node.clock.tick(Some(Leads { term: 3, confirmed: None }), 500, node.now);
     node.pass(HOUR);
@@ -132,7 +132,7 @@ fn a_term_that_nobody_confirmed_adds_nothing_and_the_next_begins_anew() {
 }
 
 #[test]
-fn what_was_confirmed_before_the_term_was_first_seen_does_not_count() {
+fn a_confirmation_from_before_the_first_tick_adds_no_time() {
     let mut node = Node::new();
     let earlier = node.leads(1);
     node.pass(MINUTE);
@@ -143,13 +143,13 @@ fn what_was_confirmed_before_the_term_was_first_seen_does_not_count() {
 
 /// Three nodes with different clock rates lead in turn, with leaderless hours in between.
 #[test]
-fn over_many_leaders_it_never_runs_back_and_counts_no_time_without_a_leader() {
+fn the_clock_is_monotonic_across_leaders_and_skips_leaderless_time() {
     let mut nodes = [Node::with_rate(1.0), Node::with_rate(1.000_05), Node::with_rate(0.5)];
     let (mut observed_ms, mut led) = (0, Duration::ZERO);
     for term in 1..=30_u64 {
         let leader = usize::try_from(term).expect("small") % nodes.len();
-        for (place, node) in nodes.iter_mut().enumerate() {
-            if place != leader {
+        for (position, node) in nodes.iter_mut().enumerate() {
+            if position != leader {
                 node.follow(2 * HOUR, observed_ms);
             }
         }
@@ -164,7 +164,7 @@ fn over_many_leaders_it_never_runs_back_and_counts_no_time_without_a_leader() {
 }
 
 #[test]
-fn parts_of_milliseconds_are_not_lost() {
+fn fractions_of_milliseconds_are_not_lost() {
     let clock = ReplicatedClock::default();
     let mut now = crate::clock::monotonic();
     for _ in 0..=1_000 {
@@ -214,7 +214,7 @@ impl History {
         time.mul_f64(self.random.random())
     }
 
-    fn look(&self) {
+    fn tick(&self) {
         let leads = Leads { term: self.term, confirmed: self.confirmed };
         self.clock.tick(Some(leads), self.applied_ms, self.now);
     }
@@ -230,15 +230,15 @@ impl History {
     }
 
     fn grant(&mut self) {
-        if self.clock.is_late(self.now) {
-            self.look();
+        if self.clock.needs_tick(self.now) {
+            self.tick();
         }
         self.written_ms = self.written_ms.max(self.clock.now_ms(self.applied_ms));
         self.leases.push((self.now, self.written_ms));
     }
 
     fn expire(&mut self) {
-        self.look();
+        self.tick();
         let is_due = |(_, began_ms): &mut (Instant, u64)| {
             self.clock.has_passed(*began_ms, *began_ms + to_ms(Self::TTL))
         };
@@ -249,19 +249,19 @@ impl History {
     fn change_leader(&mut self) {
         self.applied_ms = self.written_ms.saturating_sub(self.random.random_range(0..3) * 700);
         (self.term, self.confirmed) = (self.term + 1, None);
-        self.look();
+        self.tick();
     }
 }
 
 #[test]
-fn no_lease_expires_early_whatever_pauses_lags_and_changes_of_leader_it_meets() {
+fn no_lease_expires_early_despite_pauses_lag_and_leader_changes() {
     for seed in 0..200 {
         let mut history = History::new(seed);
         for _ in 0..3_000 {
             match history.random.random_range(0..200) {
                 0 => history.change_leader(),
                 1 => history.pass(UNCONFIRMED_MAX * 3),
-                2..20 => history.pass(LOOK_AGE_MAX),
+                2..20 => history.pass(TICK_AGE_MAX),
                 20..80 => history.pass(TICK),
                 80..90 => history.confirm(UNCONFIRMED_MAX * 4),
                 90..100 => history.confirm(TICK),
@@ -280,7 +280,7 @@ fn no_lease_expires_early_whatever_pauses_lags_and_changes_of_leader_it_meets() 
 fn under_a_healthy_leader_a_lease_is_due_at_most_400_ms_late() {
     for seed in 0..50 {
         let mut history = History::new(seed);
-        history.look();
+        history.tick();
         history.now += TICK;
         for _ in 0..1_000 {
             history.confirm(TICK * 3);

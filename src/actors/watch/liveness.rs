@@ -8,7 +8,7 @@
 //! # What must stay true
 //! - A failover that takes less than [`CONFIRM_MAX`] is not a fault.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
-//! - [`StreamFault::Stopping`] is final.
+//! - [`Trouble::Stopping`] is final.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ impl From<Trouble> for RequestError {
 pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
     loop {
         sleep(PAUSE).await;
-        if !hub.needs_pulse() || planted(Fault::SilentWatch) {
+        if !hub.needs_liveness_check() || planted(Fault::SilentWatch) {
             continue;
         }
         let trouble = probe(&raft).await;

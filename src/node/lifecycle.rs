@@ -23,7 +23,7 @@ use crate::runtime::{TaskTree, blocking};
 const FAILED_SHUTDOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The state that a [`Node`](super::Node) shares with its root task.
-pub(super) struct Life {
+pub(super) struct Lifecycle {
     current: Mutex<Current>,
     ended: SetOnce<ExitReason>,
 }
@@ -37,7 +37,7 @@ struct Current {
     repair_error: Option<StartError>,
 }
 
-impl Life {
+impl Lifecycle {
     pub(super) fn new(first: &Instance) -> Self {
         let current = Current {
             handles: Some(first.actors.handles.clone()),
@@ -70,7 +70,7 @@ impl Life {
     }
 
     fn end(&self, reason: ExitReason) {
-        let _first_stands = self.ended.set(reason);
+        let _first_wins = self.ended.set(reason);
     }
 
     fn begin_repair(&self) -> bool {
@@ -80,9 +80,9 @@ impl Life {
 }
 
 /// Sets an exit reason however the root task ends, even by a panic.
-struct Ending(Arc<Life>);
+struct ExitGuard(Arc<Lifecycle>);
 
-impl Drop for Ending {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.current.lock().handles = None;
         let (actor, reason) = (TaskTree::SUPERVISOR, "it ended".to_owned());
@@ -91,13 +91,13 @@ impl Drop for Ending {
 }
 
 /// Keeps a node running until `stop` is cancelled.
-pub(super) async fn live(
+pub(super) async fn run_lifecycle(
     mut instance: Box<Instance>,
     mut config: NodeConfig,
-    life: Arc<Life>,
+    lifecycle: Arc<Lifecycle>,
     stop: CancellationToken,
 ) {
-    let _ending = Ending(life.clone());
+    let _exit_guard = ExitGuard(lifecycle.clone());
     instance.endpoints.keep_ports(&mut config);
     // A repair must not remove the members that were added since.
     config.etcd_mode.iter_mut().for_each(|mode| mode.forces_new_cluster = false);
@@ -106,7 +106,7 @@ pub(super) async fn live(
     let reason = loop {
         let reason = stop.run_until_cancelled(instance.lifetime.exit.reported()).await;
         let reason = reason.unwrap_or(ExitReason::Requested);
-        if !matches!(reason, ExitReason::Distrusted(_)) || !life.begin_repair() {
+        if !matches!(reason, ExitReason::Distrusted(_)) || !lifecycle.begin_repair() {
             break reason;
         }
         tracing::info!(%reason, "stopping");
@@ -116,17 +116,17 @@ pub(super) async fn live(
             Some(Ok(repaired)) => Box::new(repaired),
             Some(Err(error)) => {
                 let reason = ExitReason::Distrusted(format!("its repair failed: {error}"));
-                life.current.lock().repair_error = Some(error);
-                return life.end(reason);
+                lifecycle.current.lock().repair_error = Some(error);
+                return lifecycle.end(reason);
             }
             None => return,
         };
-        life.current.lock().handles = Some(instance.actors.handles.clone());
+        lifecycle.current.lock().handles = Some(instance.actors.handles.clone());
     };
-    life.end(reason.clone());
+    lifecycle.end(reason.clone());
     stop.cancelled().await;
     tracing::info!(%reason, "stopping");
-    life.current.lock().handles = None;
+    lifecycle.current.lock().handles = None;
     if let ExitReason::StorageFailed(_) = reason {
         instance.shutdown_max = instance.shutdown_max.min(FAILED_SHUTDOWN_MAX);
     }

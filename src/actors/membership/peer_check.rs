@@ -29,41 +29,41 @@ use crate::types::NodeId;
 
 /// How long a verdict is cached. A joining node soon becomes known, and a removed one stays
 /// unknown.
-const COUNTS_FOR: Duration = Duration::from_secs(5);
+const VERDICT_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of cached verdicts. Node IDs are assigned sequentially, so a node normally
 /// sees few unknown ones.
-const KEPT_MAX: usize = 64;
+const VERDICTS_MAX: usize = 64;
 
 /// Caches the leader's verdicts on peers that this node does not know.
 #[derive(Debug, Default)]
-pub(super) struct Vouching {
-    said: Mutex<HashMap<NodeId, Said>>,
+pub(super) struct PeerCheck {
+    verdicts: Mutex<HashMap<NodeId, CachedVerdict>>,
     /// Held while the leader is queried, so that all callers wait for a single query.
-    asking: tokio::sync::Mutex<()>,
+    query_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Said {
+struct CachedVerdict {
     belongs: bool,
     /// The leader that was queried, or `None` if no other node was the leader.
     leader: Option<NodeId>,
     until: Instant,
 }
 
-impl Vouching {
+impl PeerCheck {
     /// Returns whether to accept requests from `node`.
     pub(super) async fn admits(&self, members: &RaftMembers, node: NodeId) -> bool {
-        match self.at_once(members, node) {
+        match self.known_verdict(members, node) {
             Some(belongs) => belongs,
             // Every peer request passes through here. Boxing keeps the future small for known
             // peers.
-            None => Box::pin(self.ask(members, node)).await,
+            None => Box::pin(self.query_leader(members, node)).await,
         }
     }
 
-    async fn ask(&self, members: &RaftMembers, node: NodeId) -> bool {
-        let _one_round = self.asking.lock().await;
-        if let Some(belongs) = self.at_once(members, node) {
+    async fn query_leader(&self, members: &RaftMembers, node: NodeId) -> bool {
+        let _one_round = self.query_lock.lock().await;
+        if let Some(belongs) = self.known_verdict(members, node) {
             return belongs;
         }
         let leader = members.leader_elsewhere();
@@ -81,29 +81,30 @@ impl Vouching {
         } else {
             tracing::warn!(node, "refusing requests from a peer that is not a member");
         }
-        self.keep(node, belongs, leader.map(|(id, _)| id));
+        self.cache(node, belongs, leader.map(|(id, _)| id));
         belongs
     }
 
     /// Returns the verdict if it can be given without querying the leader.
-    fn at_once(&self, members: &RaftMembers, node: NodeId) -> Option<bool> {
+    fn known_verdict(&self, members: &RaftMembers, node: NodeId) -> Option<bool> {
         if members.knows(node).unwrap_or(true) {
             return Some(true);
         }
         if !members.is_led() {
             return Some(!members.was_removed(node) && !planted(Fault::StaleMemberRefuses));
         }
-        let said = *self.said.lock().get(&node)?;
-        let counts = said.belongs || said.leader == members.leader_elsewhere().map(|(id, _)| id);
-        (counts && Instant::now() < said.until).then_some(said.belongs)
+        let verdict = *self.verdicts.lock().get(&node)?;
+        let is_valid =
+            verdict.belongs || verdict.leader == members.leader_elsewhere().map(|(id, _)| id);
+        (is_valid && Instant::now() < verdict.until).then_some(verdict.belongs)
     }
 
-    fn keep(&self, node: NodeId, belongs: bool, leader: Option<NodeId>) {
-        let mut said = self.said.lock();
+    fn cache(&self, node: NodeId, belongs: bool, leader: Option<NodeId>) {
+        let mut verdicts = self.verdicts.lock();
         let now = Instant::now();
-        said.retain(|_, said| now < said.until);
-        if said.len() < KEPT_MAX {
-            said.insert(node, Said { belongs, leader, until: now + COUNTS_FOR });
+        verdicts.retain(|_, verdict| now < verdict.until);
+        if verdicts.len() < VERDICTS_MAX {
+            verdicts.insert(node, CachedVerdict { belongs, leader, until: now + VERDICT_TTL });
         }
     }
 }
@@ -113,11 +114,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_answers_are_kept_than_there_is_room_for() {
-        let vouching = Vouching::default();
-        for node in 0..10 * KEPT_MAX as u64 {
-            vouching.keep(node, false, None);
+    fn the_verdict_cache_is_bounded() {
+        let peer_check = PeerCheck::default();
+        for node in 0..10 * VERDICTS_MAX as u64 {
+            peer_check.cache(node, false, None);
         }
-        assert_eq!(vouching.said.lock().len(), KEPT_MAX);
+        assert_eq!(peer_check.verdicts.lock().len(), VERDICTS_MAX);
     }
 }

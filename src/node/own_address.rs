@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// Fails if another process runs under the node's ID at a known address.
-pub(super) async fn is_at_home(
+pub(super) async fn is_at_known_address(
     config: &NodeConfig,
     bound: SocketAddr,
     node_id: NodeId,
@@ -33,21 +33,21 @@ pub(super) async fn is_at_home(
 ) -> Result<bool, StartError> {
     let more = config.etcd_mode.iter().flat_map(|mode| mode.peers.iter().map(|url| url.address));
     let listeners: Vec<_> = more.chain([bound]).collect();
-    let mut is_at_home = false;
+    let mut is_at_known_address = false;
     for addr in peers.addresses_of(node_id) {
         if addr == config.advertised_peer(bound) || resolves_to(&addr, &listeners).await {
-            is_at_home = true;
+            is_at_known_address = true;
         } else if peers.occupant(node_id, &addr).await == Occupant::OtherProcess {
             let path = config.data_dir.display().to_string();
             return Err(StartError::OriginalRuns { path, node_id, addr });
         }
     }
-    Ok(is_at_home)
+    Ok(is_at_known_address)
 }
 
 /// Lets a node vote as soon as it reaches itself at a known address. This covers cases that name
 /// resolution cannot, such as a forwarded port.
-pub(super) async fn look_for_itself(node_id: NodeId, peers: PeerConnections, trust: Trust) {
+pub(super) async fn probe_known_addresses(node_id: NodeId, peers: PeerConnections, trust: Trust) {
     while trust.reasons().contains(&Distrust::Unclaimed) {
         for address in peers.addresses_of(node_id) {
             if peers.occupant(node_id, &address).await == Occupant::ThisProcess {
@@ -59,20 +59,25 @@ pub(super) async fn look_for_itself(node_id: NodeId, peers: PeerConnections, tru
 }
 
 async fn resolves_to(address: &str, listeners: &[SocketAddr]) -> bool {
-    let Ok(Ok(places)) = timeout(RESOLVE_MAX, lookup_host(address)).await else { return false };
-    places.into_iter().any(|place| listeners.iter().any(|listener| accepts(*listener, place)))
+    let Ok(Ok(destinations)) = timeout(RESOLVE_MAX, lookup_host(address)).await else {
+        return false;
+    };
+    destinations
+        .into_iter()
+        .any(|destination| listeners.iter().any(|listener| accepts(*listener, destination)))
 }
 
 /// Returns whether a connection to `destination` arrives at `listener`.
-fn accepts(listener: SocketAddr, place: SocketAddr) -> bool {
+fn accepts(listener: SocketAddr, destination: SocketAddr) -> bool {
     // The route to a local address has that address as its source. No packet is sent.
     let source = || {
         let socket = UdpSocket::bind((listener.ip(), 0))?;
-        socket.connect(place).and_then(|()| socket.local_addr())
+        socket.connect(destination).and_then(|()| socket.local_addr())
     };
     let is_local = || {
-        place.ip().is_loopback() || source().is_ok_and(|it| it.ip().to_canonical() == place.ip())
+        destination.ip().is_loopback()
+            || source().is_ok_and(|it| it.ip().to_canonical() == destination.ip())
     };
-    listener == place
-        || listener.port() == place.port() && listener.ip().is_unspecified() && is_local()
+    listener == destination
+        || listener.port() == destination.port() && listener.ip().is_unspecified() && is_local()
 }

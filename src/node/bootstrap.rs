@@ -35,14 +35,14 @@ use crate::storage::Identity;
 use crate::types::{ClusterId, NodeId, PeerAddress};
 
 /// The timeout for one initial member's response.
-const ASK_MAX: Duration = Duration::from_secs(2);
+const REQUEST_MAX: Duration = Duration::from_secs(2);
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The delay before the missing members are first logged. It is longer than members that start
 /// together need.
-const TELL_AFTER: Duration = Duration::from_secs(2);
+const LOG_AFTER: Duration = Duration::from_secs(2);
 /// How often they are logged after that.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a node that could also join waits to receive the log of an existing cluster.
 const LOG_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -68,7 +68,7 @@ pub(super) fn identity(
 
 /// Returns whether a node with this identity and an empty log may bootstrap the cluster of
 /// `initial_members`.
-pub(super) fn may_found(
+pub(super) fn may_bootstrap(
     identity: &Identity,
     initial_members: &InitialCluster,
     listed: bool,
@@ -81,16 +81,16 @@ pub(super) fn may_found(
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// All are empty, so bootstrap the cluster.
-    Found,
+    Bootstrap,
     /// This member has data and will send it, so wait.
     Wait { holder: NodeId },
     /// These members have not responded, so retry. `reason` is the first one's error.
-    Ask { silent: Vec<NodeId>, reason: String },
+    Retry { silent: Vec<NodeId>, reason: String },
 }
 
 /// Bootstraps the cluster of `initial_members` once all the others have confirmed that they are
 /// empty. Also returns if a leader among them has already made this node part of the cluster.
-pub(super) async fn found(
+pub(super) async fn run(
     members: &RaftMembers,
     peers: &PeerConnections,
     initial_members: BTreeMap<NodeId, PeerAddress>,
@@ -100,7 +100,7 @@ pub(super) async fn found(
     let mut exists_since = None;
     let me = members.node().node_id;
     let others: Vec<_> = initial_members.iter().filter(|(id, _)| **id != me).collect();
-    let mut tell_at = Instant::now() + TELL_AFTER;
+    let mut log_at = Instant::now() + LOG_AFTER;
     while !members.is_founded().await.map_err(failed)? {
         if let Some(discovery) = &discovery
             && let Some(holder) = discovery.holder().await
@@ -113,21 +113,21 @@ pub(super) async fn found(
             sleep(PAUSE).await;
             continue;
         }
-        let asked = others.iter().map(|(id, initial_member)| async move {
+        let requests = others.iter().map(|(id, initial_member)| async move {
             let lane = peers.peer(**id, &initial_member.peer_addr, Lane::Control);
-            (**id, lane.is_founded(ASK_MAX).await)
+            (**id, lane.is_founded(REQUEST_MAX).await)
         });
-        let verdict = verdict(join_all(asked).await);
-        if verdict == Verdict::Found {
+        let verdict = verdict(join_all(requests).await);
+        if verdict == Verdict::Bootstrap {
             tracing::info!(
                 initial_members = initial_members.len(),
                 "every founder is empty: founding"
             );
             return members.found(initial_members).await.map_err(failed);
         }
-        if Instant::now() >= tell_at {
-            tell_at = Instant::now() + TELL_EVERY;
-            tell(&verdict, &initial_members);
+        if Instant::now() >= log_at {
+            log_at = Instant::now() + LOG_EVERY;
+            log_waiting(&verdict, &initial_members);
         }
         sleep(PAUSE).await;
     }
@@ -142,29 +142,29 @@ fn verdict(responses: Vec<(NodeId, Result<bool, PeerCallError>)>) -> Verdict {
         responses.iter().filter_map(|(id, response)| Some((*id, response.as_ref().err()?)));
     let failed: Vec<_> = failed.collect();
     match failed.first() {
-        None => Verdict::Found,
+        None => Verdict::Bootstrap,
         Some((_, error)) => {
             let silent = failed.iter().map(|(id, _)| *id).collect();
-            Verdict::Ask { silent, reason: error.to_string() }
+            Verdict::Retry { silent, reason: error.to_string() }
         }
     }
 }
 
 /// Logs which members this node waits for.
-fn tell(verdict: &Verdict, initial_members: &BTreeMap<NodeId, PeerAddress>) {
+fn log_waiting(verdict: &Verdict, initial_members: &BTreeMap<NodeId, PeerAddress>) {
     let name = |id: &NodeId| {
         let initial_member = initial_members.get(id);
         initial_member.map_or(id.to_string(), |it| format!("{} ({})", it.name, it.peer_addr))
     };
     match verdict {
-        Verdict::Found => {}
+        Verdict::Bootstrap => {}
         Verdict::Wait { holder } => tracing::warn!(
             initial_member = name(holder),
             "a founder holds the cluster already, and this node nothing: it waits for the log. If \
              this node has lost its data, stop it, remove it with 'chainfire member remove' and \
              start it with --join"
         ),
-        Verdict::Ask { silent, reason } => tracing::warn!(
+        Verdict::Retry { silent, reason } => tracing::warn!(
             initial_members = silent.iter().map(name).collect::<Vec<_>>().join(", "),
             reason,
             "the cluster is founded when every founder has answered; start these, or correct \
@@ -192,23 +192,23 @@ mod tests {
     }
 
     #[test]
-    fn founders_agree_on_the_cluster_and_differ_in_their_ids() {
+    fn initial_members_share_a_cluster_id_and_have_distinct_node_ids() {
         let initial_members = cluster("a=h:1,b=h:2,c=h:3");
-        let a = identity(&initial_members, true, "a", 1).expect("a founder");
-        let b = identity(&initial_members, true, "b", 2).expect("a founder");
+        let a = identity(&initial_members, true, "a", 1).expect("an initial member");
+        let b = identity(&initial_members, true, "b", 2).expect("an initial member");
         assert_eq!(a.cluster_id, b.cluster_id);
         assert_eq!((a.node_id, b.node_id), (1, 2));
         assert!(identity(&initial_members, true, "d", 3).is_none());
     }
 
     #[test]
-    fn nothing_is_founded_beside_one_that_holds_data_nor_while_one_is_silent() {
+    fn a_member_that_has_data_or_does_not_respond_blocks_the_bootstrap() {
         let silent = || Err(PeerCallError::Unreachable { reason: "refused".to_owned() });
-        assert_eq!(verdict(vec![]), Verdict::Found);
-        assert_eq!(verdict(vec![(2, Ok(false)), (3, Ok(false))]), Verdict::Found);
+        assert_eq!(verdict(vec![]), Verdict::Bootstrap);
+        assert_eq!(verdict(vec![(2, Ok(false)), (3, Ok(false))]), Verdict::Bootstrap);
         assert_eq!(verdict(vec![(2, silent()), (3, Ok(true))]), Verdict::Wait { holder: 3 });
         match verdict(vec![(2, Ok(false)), (3, silent()), (4, silent())]) {
-            Verdict::Ask { silent, reason } => {
+            Verdict::Retry { silent, reason } => {
                 assert_eq!(silent, [3, 4]);
                 assert!(reason.contains("refused"), "{reason}");
             }
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_that_found_alone_are_two_clusters() {
+    fn two_nodes_that_bootstrap_alone_are_two_clusters() {
         let alone = cluster("default=127.0.0.1:4602");
         let one = identity(&alone, false, "default", 1).expect("itself");
         let other = identity(&alone, false, "default", 2).expect("itself");
@@ -225,15 +225,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_cluster_that_the_identity_names_may_be_founded() {
+    fn only_the_cluster_that_the_identity_names_may_be_bootstrapped() {
         let initial_members = cluster("a=h:1,b=h:2,c=h:3");
         let alone = cluster("a=h:1");
-        let listed = identity(&initial_members, true, "a", 7).expect("a founder");
+        let listed = identity(&initial_members, true, "a", 7).expect("an initial member");
         let single = identity(&alone, false, "a", 7).expect("itself");
-        assert!(may_found(&listed, &initial_members, true));
-        assert!(may_found(&single, &alone, false));
-        assert!(!may_found(&listed, &alone, false), "it would found a second cluster");
-        assert!(!may_found(&single, &initial_members, true));
-        assert!(!may_found(&listed, &cluster("a=h:1,b=h:2,d=h:3"), true));
+        assert!(may_bootstrap(&listed, &initial_members, true));
+        assert!(may_bootstrap(&single, &alone, false));
+        assert!(!may_bootstrap(&listed, &alone, false), "it would bootstrap a second cluster");
+        assert!(!may_bootstrap(&single, &initial_members, true));
+        assert!(!may_bootstrap(&listed, &cluster("a=h:1,b=h:2,d=h:3"), true));
     }
 }

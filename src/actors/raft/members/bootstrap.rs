@@ -11,8 +11,8 @@ use crate::types::{NodeId, PeerAddress};
 impl RaftMembers {
     /// Returns whether this node has ever been part of a cluster.
     pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
-        let founded = self.engine.raft().is_initialized().await;
-        founded.map_err(|error| ConsensusError::Start(error.to_string()))
+        let initialized = self.engine.raft().is_initialized().await;
+        initialized.map_err(|error| ConsensusError::Start(error.to_string()))
     }
 
     /// Returns the voters of the last membership in the log, committed or not. This works

@@ -26,10 +26,10 @@ use crate::runtime::Tasks;
 use crate::types::{ClientId, RequestError, RequestName};
 
 /// The size from which a write counts as large. Smaller ones are cheap to repeat.
-const LONG_BYTES: usize = 64 * 1_024;
+const LARGE_BYTES: usize = 64 * 1_024;
 
 /// The maximum total size of the writes that can be joined.
-const KEPT_BYTES_MAX: usize = 128 * 1_024 * 1_024;
+const TRACKED_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 
 /// The outcome of an attempt to commit a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,14 +42,14 @@ pub(super) enum Attempt {
 
 /// The large writes in flight, by request ID.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LongWrites {
-    under_way: Arc<Mutex<UnderWay>>,
+pub(super) struct LargeWrites {
+    in_flight: Arc<Mutex<InFlight>>,
     tasks: Tasks,
 }
 
 #[derive(Debug, Default)]
-struct UnderWay {
-    writes: HashMap<WriteKey, LongWrite>,
+struct InFlight {
+    writes: HashMap<WriteKey, LargeWrite>,
     bytes: usize,
 }
 
@@ -57,7 +57,7 @@ struct UnderWay {
 type WriteKey = (ClientId, u64);
 
 #[derive(Debug)]
-struct LongWrite {
+struct LargeWrite {
     write: ForwardedWrite,
     outcome: Outcome,
 }
@@ -66,16 +66,16 @@ struct LongWrite {
 /// abandoned.
 pub(super) type Outcome = watch::Receiver<Option<Attempt>>;
 
-impl LongWrites {
+impl LargeWrites {
     pub(super) fn new(tasks: Tasks) -> Self {
-        Self { under_way: Arc::default(), tasks }
+        Self { in_flight: Arc::default(), tasks }
     }
 
     /// Returns the outcome of an earlier attempt at this write that is still in flight.
     pub(super) fn joined(&self, write: &ForwardedWrite) -> Option<Outcome> {
-        let (key, _) = long(write)?;
-        let under_way = self.lock();
-        let earlier = under_way.writes.get(&key)?;
+        let (key, _) = key_if_large(write)?;
+        let in_flight = self.lock();
+        let earlier = in_flight.writes.get(&key)?;
         let is_same = earlier.write.principal == write.principal
             && earlier.write.operation == write.operation;
         is_same.then(|| earlier.outcome.clone())
@@ -87,50 +87,50 @@ impl LongWrites {
     where
         F: Future<Output = Attempt> + Send + 'static,
     {
-        let Some((key, bytes)) = long(write) else { return Err(attempt) };
-        let mut under_way = self.lock();
-        if under_way.bytes + bytes > KEPT_BYTES_MAX || under_way.writes.contains_key(&key) {
+        let Some((key, bytes)) = key_if_large(write) else { return Err(attempt) };
+        let mut in_flight = self.lock();
+        if in_flight.bytes + bytes > TRACKED_BYTES_MAX || in_flight.writes.contains_key(&key) {
             return Err(attempt);
         }
-        under_way.bytes += bytes;
-        let (told, outcome) = watch::channel(None);
-        let write = LongWrite { write: write.clone(), outcome: outcome.clone() };
-        under_way.writes.insert(key, write);
-        drop(under_way);
-        let kept = Kept { writes: self.clone(), key, bytes };
+        in_flight.bytes += bytes;
+        let (responder, outcome) = watch::channel(None);
+        let write = LargeWrite { write: write.clone(), outcome: outcome.clone() };
+        in_flight.writes.insert(key, write);
+        drop(in_flight);
+        let tracked = TrackedWrite { writes: self.clone(), key, bytes };
         self.tasks.run_request("long-write", async move {
             let outcome = attempt.await;
             // From now on, a retry finds the response in the state.
-            drop(kept);
-            told.send_replace(Some(outcome));
+            drop(tracked);
+            responder.send_replace(Some(outcome));
         });
         Ok(outcome)
     }
 
-    fn lock(&self) -> MutexGuard<'_, UnderWay> {
-        self.under_way.lock()
+    fn lock(&self) -> MutexGuard<'_, InFlight> {
+        self.in_flight.lock()
     }
 }
 
 /// Returns the key and the size of a write, if it is large and belongs to a session.
-fn long(write: &ForwardedWrite) -> Option<(WriteKey, usize)> {
+fn key_if_large(write: &ForwardedWrite) -> Option<(WriteKey, usize)> {
     let Some(RequestName::Session(id)) = &write.request_id else { return None };
     let bytes = write.wire_bytes();
-    (bytes >= LONG_BYTES).then_some(((id.client, id.sequence), bytes))
+    (bytes >= LARGE_BYTES).then_some(((id.client, id.sequence), bytes))
 }
 
 /// Stops tracking a write when its attempt finishes or panics.
-struct Kept {
-    writes: LongWrites,
+struct TrackedWrite {
+    writes: LargeWrites,
     key: WriteKey,
     bytes: usize,
 }
 
-impl Drop for Kept {
+impl Drop for TrackedWrite {
     fn drop(&mut self) {
-        let mut under_way = self.writes.lock();
-        under_way.writes.remove(&self.key);
-        under_way.bytes -= self.bytes;
+        let mut in_flight = self.writes.lock();
+        in_flight.writes.remove(&self.key);
+        in_flight.bytes -= self.bytes;
     }
 }
 
@@ -161,19 +161,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_retry_gets_the_outcome_of_the_attempt_before_it() {
-        let writes = LongWrites::default();
-        let write = put("ann", 1, 7, LONG_BYTES);
+        let writes = LargeWrites::default();
+        let write = put("ann", 1, 7, LARGE_BYTES);
         assert!(writes.joined(&write).is_none());
         let (finish, finished) = oneshot::channel();
-        let attempt = async { finished.await.expect("it is told") };
-        drop(writes.begin(&write, attempt).ok().expect("it is long"));
+        let attempt = async { finished.await.expect("an outcome is sent") };
+        drop(writes.begin(&write, attempt).ok().expect("it is large"));
         let later = ForwardedWrite { auth_revision: 9, ..write.clone() };
         let mut outcome =
             writes.joined(&later).expect("the first caller gave up, the write did not");
         for other in [
-            put("bob", 1, 7, LONG_BYTES),
-            put("ann", 2, 7, LONG_BYTES),
-            put("ann", 1, 8, LONG_BYTES),
+            put("bob", 1, 7, LARGE_BYTES),
+            put("ann", 2, 7, LARGE_BYTES),
+            put("ann", 1, 8, LARGE_BYTES),
         ] {
             assert!(writes.joined(&other).is_none(), "another write");
         }
@@ -185,36 +185,36 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_attempt_that_panics_is_not_joined_for_ever() {
-        let writes = LongWrites::default();
-        let write = put("ann", 1, 7, LONG_BYTES);
+    async fn an_attempt_that_panics_is_no_longer_tracked() {
+        let writes = LargeWrites::default();
+        let write = put("ann", 1, 7, LARGE_BYTES);
         let attempt = async { panic!("as planned") };
-        let mut outcome = writes.begin(&write, attempt).ok().expect("it is long");
+        let mut outcome = writes.begin(&write, attempt).ok().expect("it is large");
         outcome.wait_for(Option::is_some).await.expect_err("there is none");
         assert!(writes.joined(&write).is_none());
     }
 
     #[tokio::test]
     async fn a_signed_request_is_left_to_the_state_machine() {
-        let writes = LongWrites::default();
+        let writes = LargeWrites::default();
         let signed = SignedRequest { signature: [7; 32], dated_seconds: 1, window_ms: 1 };
         let request_id = Some(signed.into());
-        let write = ForwardedWrite { request_id, ..put("ann", 1, 7, LONG_BYTES) };
+        let write = ForwardedWrite { request_id, ..put("ann", 1, 7, LARGE_BYTES) };
         assert!(writes.begin(&write, std::future::pending()).is_err());
         assert!(writes.joined(&write).is_none());
     }
 
     #[tokio::test]
-    async fn what_is_short_or_finds_no_room_is_left_to_its_caller() {
-        let writes = LongWrites::default();
+    async fn a_write_that_is_small_or_over_the_limit_is_not_tracked() {
+        let writes = LargeWrites::default();
         assert!(writes.begin(&put("ann", 1, 0, 1_000), std::future::pending()).is_err());
-        let mut kept = 0;
-        while writes.begin(&put("ann", kept + 2, 0, 1 << 20), std::future::pending()).is_ok() {
-            kept += 1;
+        let mut tracked = 0;
+        while writes.begin(&put("ann", tracked + 2, 0, 1 << 20), std::future::pending()).is_ok() {
+            tracked += 1;
         }
         assert_eq!(
-            kept,
-            (KEPT_BYTES_MAX >> 20) as u64 - 1,
+            tracked,
+            (TRACKED_BYTES_MAX >> 20) as u64 - 1,
             "each takes a little more than its value"
         );
     }
