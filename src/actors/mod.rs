@@ -34,6 +34,7 @@ mod archive;
 mod auth;
 mod backup;
 mod certificates;
+mod child;
 pub mod compaction;
 mod exit;
 mod handles;

@@ -16,17 +16,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::time::sleep;
 
 pub(super) use self::record::{Progress, Timeline};
 use super::NodeHandles;
+use super::child::ChildActor;
 use super::myself::Myself;
 use super::raft::RaftSnapshots;
 use crate::auth::ClusterKey;
 use crate::clock::wall;
 use crate::config::{ArchiveConfig, ArchiveUrl};
-use crate::runtime::{Tasks, blocking};
+use crate::runtime::blocking;
 use crate::storage::archive::{Archive, Bucket, Mark};
 use crate::telemetry::NodeMetrics;
 use crate::types::archive::{ArchiveStatus, Point};
@@ -67,19 +68,21 @@ pub(super) struct ArchiveRecord {
     pub(super) timeline: Mutex<Timeline>,
 }
 
-pub struct ArchiveActor;
+/// The state of the archive actor.
+pub struct ArchiveActor {
+    archiver: Arc<Archiver>,
+    myself: Myself<ArchiveMessage>,
+}
 
-impl Actor for ArchiveActor {
-    type Msg = ArchiveMessage;
-    type State = (Arc<Archiver>, Myself<ArchiveMessage>);
-    type Arguments = (Archiver, Tasks);
+impl ChildActor for ArchiveActor {
+    type Message = ArchiveMessage;
+    type Args = Archiver;
 
-    async fn pre_start(
-        &self,
-        myself: ActorRef<ArchiveMessage>,
-        (archiver, tasks): Self::Arguments,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        let (archiver, myself) = (Arc::new(archiver), Myself::new(myself, tasks));
+    fn start(
+        archiver: Archiver,
+        myself: Myself<ArchiveMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
+        let archiver = Arc::new(archiver);
         myself.tasks().run_loop("timeline", Arc::clone(&archiver).keep_timeline());
         archiver.publish();
         if let Some(url) = &archiver.config.archive {
@@ -87,36 +90,26 @@ impl Actor for ArchiveActor {
             myself.every("metrics", Duration::from_secs(1), || ArchiveMessage::Publish);
             myself.send(ArchiveMessage::Open);
         }
-        Ok((archiver, myself))
+        Ok(Self { archiver, myself })
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<ArchiveMessage>,
-        message: ArchiveMessage,
-        (archiver, myself): &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: ArchiveMessage) {
         match message {
-            ArchiveMessage::Open => myself.run("upload", Arc::clone(archiver).run()),
-            ArchiveMessage::Publish => archiver.publish(),
+            ArchiveMessage::Open => self.myself.run("upload", Arc::clone(&self.archiver).run()),
+            ArchiveMessage::Publish => self.archiver.publish(),
             #[cfg(test)]
             ArchiveMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 
     /// The whole cluster may be stopping, so every member uploads what the archive lacks.
-    async fn post_stop(
-        &self,
-        _: ActorRef<ArchiveMessage>,
-        (archiver, _): &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        let Some(archive) = archiver.record().progress.lock().archive.take() else { return Ok(()) };
+    async fn stop(&mut self) {
+        let archiver = &self.archiver;
+        let Some(archive) = archiver.record().progress.lock().archive.take() else { return };
         let flushed = tokio::time::timeout(FLUSH_MAX, Box::pin(archiver.flush(&archive))).await;
         if let Err(error) = flushed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             tracing::warn!(%error, "the last writes may not be archived yet");
         }
-        Ok(())
     }
 }
 

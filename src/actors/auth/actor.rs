@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -11,12 +11,12 @@ use super::keyring::Keyring;
 use super::uses::{self, KeyUsage};
 use super::view::{AccessWatch, AuthView};
 use super::{bootstrap, reseal};
+use crate::actors::child::ChildActor;
 use crate::actors::exit::{Exit, ExitReason};
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
 use crate::actors::raft::RaftHandle;
 use crate::rpc::peer::ForwardedWrite;
-use crate::runtime::Tasks;
 use crate::types::{AccessTables, OperationResponse, RequestError};
 
 /// The messages of the auth actor.
@@ -44,8 +44,6 @@ pub struct AuthArgs {
     pub raft: RaftHandle,
     /// Stops the node if it has another cluster's key.
     pub exit: Exit,
-    /// The actor's tasks.
-    pub tasks: Tasks,
     /// Verifies requests. `None` if authentication is disabled.
     pub(super) keyring: Option<Arc<Keyring>>,
     /// Publishes the view.
@@ -55,27 +53,18 @@ pub struct AuthArgs {
 }
 
 /// The state of the auth actor.
-pub struct AuthState {
+pub struct AuthActor {
     args: AuthArgs,
     myself: Myself<AuthMessage>,
 }
 
-/// See the module.
-pub struct AuthActor;
+impl ChildActor for AuthActor {
+    type Message = AuthMessage;
+    type Args = AuthArgs;
 
-impl Actor for AuthActor {
-    type Msg = AuthMessage;
-    type State = AuthState;
-    type Arguments = AuthArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<AuthMessage>,
-        args: AuthArgs,
-    ) -> Result<AuthState, ActorProcessingErr> {
-        let myself = Myself::new(myself, args.tasks.clone());
+    fn start(args: AuthArgs, myself: Myself<AuthMessage>) -> Result<Self, ActorProcessingErr> {
         myself.on_change("follow", args.access.clone(), || AuthMessage::Reload);
-        let AuthArgs { raft, access, tasks, .. } = &args;
+        let (AuthArgs { raft, access, .. }, tasks) = (&args, myself.tasks());
         match &args.keyring {
             Some(keyring) => {
                 if keyring.has_former_keys() {
@@ -93,19 +82,14 @@ impl Actor for AuthActor {
             None => refuse_open_listeners(&args.listeners)?,
         }
         reload(&args);
-        Ok(AuthState { args, myself })
+        Ok(Self { args, myself })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<AuthMessage>,
-        message: AuthMessage,
-        state: &mut AuthState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: AuthMessage) {
         match message {
             AuthMessage::Change(write, deadline, reply, slot) => {
-                let raft = state.args.raft.clone();
-                state.myself.run("change", async move {
+                let raft = self.args.raft.clone();
+                self.myself.run("change", async move {
                     AuthMessage::Changed(
                         Box::new(raft.propose(&write, deadline).await),
                         reply,
@@ -114,16 +98,15 @@ impl Actor for AuthActor {
                 });
             }
             AuthMessage::Changed(response, reply, _slot) => {
-                if state.args.publish.borrow().revision() < state.args.access.borrow().revision {
-                    reload(&state.args);
+                if self.args.publish.borrow().revision() < self.args.access.borrow().revision {
+                    reload(&self.args);
                 }
                 let _ = reply.send(*response);
             }
-            AuthMessage::Reload => reload(&state.args),
+            AuthMessage::Reload => reload(&self.args),
             #[cfg(test)]
             AuthMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }
 

@@ -19,7 +19,6 @@ use crate::auth::ClusterKey;
 use crate::clock;
 use crate::entropy;
 use crate::rpc::peer::ForwardedWrite;
-use crate::runtime::Tasks;
 use crate::types::{AccessTables, OperationResponse, Principal, RequestError};
 
 /// The maximum number of changes in flight.
@@ -60,11 +59,10 @@ impl AuthHandle {
         access: AccessWatch,
         raft: RaftHandle,
         exit: Exit,
-        tasks: Tasks,
     ) -> AuthArgs {
         let (publish, keyring) = (self.publish.clone(), self.keyring.clone());
         let uses = Arc::clone(&self.uses);
-        AuthArgs { listeners, access, raft, exit, tasks, keyring, publish, uses }
+        AuthArgs { listeners, access, raft, exit, keyring, publish, uses }
     }
 
     /// Proposes a change to users, roles or access keys.

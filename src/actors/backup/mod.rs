@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -35,12 +35,13 @@ use self::files::{Files, Listing};
 use self::lineage::Store;
 pub(super) use self::record::BackupRecord;
 use self::target::check_command;
+use super::child::ChildActor;
 use super::handles::NodeHandles;
 use super::myself::Myself;
 use crate::auth::ClusterKey;
 use crate::clock::wall;
 use crate::config::BackupConfig;
-use crate::runtime::{Tasks, blocking};
+use crate::runtime::blocking;
 use crate::telemetry::NodeMetrics;
 use crate::types::StoreRegistry;
 use crate::types::member_health::ForeignBackups;
@@ -74,11 +75,9 @@ pub struct BackupArgs {
     pub cluster_key: Option<ClusterKey>,
     /// Counts backups.
     pub metrics: NodeMetrics,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
-/// The state of the backup actor, which its tasks share.
+/// The state that the backup actor shares with its tasks.
 pub struct Backups {
     files: Arc<Files>,
     config: BackupConfig,
@@ -88,46 +87,37 @@ pub struct Backups {
     myself: Myself<BackupMessage>,
 }
 
-/// See the module.
-pub struct BackupActor;
+/// The state of the backup actor. It is `None` if no backups are configured.
+pub struct BackupActor(Option<Arc<Backups>>);
 
-impl Actor for BackupActor {
-    type Msg = BackupMessage;
-    /// None when no backups are configured.
-    type State = Option<Arc<Backups>>;
-    type Arguments = BackupArgs;
+impl ChildActor for BackupActor {
+    type Message = BackupMessage;
+    type Args = BackupArgs;
 
-    async fn pre_start(
-        &self,
-        myself: ActorRef<BackupMessage>,
-        BackupArgs { handles, config, data_dir, cluster_key, metrics, tasks }: BackupArgs,
-    ) -> Result<Self::State, ActorProcessingErr> {
+    fn start(
+        BackupArgs { handles, config, data_dir, cluster_key, metrics }: BackupArgs,
+        myself: Myself<BackupMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
         let Some(directory) = config.directory.clone().filter(|_| config.every_seconds > 0) else {
             if config.directory.is_none() && (config.command.is_some() || config.seal) {
                 tracing::warn!("no backups are taken, because backup.directory is not set");
             }
-            return Ok(None);
+            return Ok(Self(None));
         };
         let name = &handles.raft.node().name;
         let files = Arc::new(Files::new(&config, directory, name, cluster_key, data_dir));
-        let myself = Myself::new(myself, tasks);
         let record = Mutex::default();
         let backups = Arc::new(Backups { files, config, handles, metrics, record, myself });
         let every_seconds = backups.config.every_seconds;
         backups.update(|record| (record.every_seconds, record.started) = (every_seconds, wall()));
         backups.myself.run("schedule", backups.clone().await_due(Duration::ZERO, None));
-        Ok(Some(backups))
+        Ok(Self(Some(backups)))
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<BackupMessage>,
-        message: BackupMessage,
-        state: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: BackupMessage) {
         #[cfg(test)]
         assert!(!matches!(message, BackupMessage::Panic), "asked to fail");
-        let Some(backups) = state else { return Ok(()) };
+        let Some(backups) = &self.0 else { return };
         let (myself, next) = (&backups.myself, Arc::clone(backups));
         match message {
             BackupMessage::Due => {
@@ -144,7 +134,6 @@ impl Actor for BackupActor {
             #[cfg(test)]
             BackupMessage::Panic => {}
         }
-        Ok(())
     }
 }
 

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 
+use super::child::ChildActor;
 use super::mailbox::{Mailbox, Slot};
 use super::myself::Myself;
 use crate::clock;
 use crate::net::tls::{FileStamp, TlsClient, TlsFileError, TlsServer};
-use crate::runtime::{Tasks, blocking};
+use crate::runtime::blocking;
 use crate::telemetry::NodeMetrics;
 use crate::types::member_health::CertificateHealth;
 
@@ -37,12 +38,10 @@ pub struct CertificatesArgs {
     pub listeners: Vec<TlsListener>,
     /// Records reloads and expiry dates.
     pub metrics: NodeMetrics,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// The state of the certificates actor.
-pub struct CertificatesState {
+pub struct CertificatesActor {
     /// Empty while a task reads their files.
     listeners: Vec<TlsListener>,
     is_reload_due: bool,
@@ -50,20 +49,14 @@ pub struct CertificatesState {
     myself: Myself<CertificatesMessage>,
 }
 
-/// See the module.
-pub struct CertificatesActor;
+impl ChildActor for CertificatesActor {
+    type Message = CertificatesMessage;
+    type Args = CertificatesArgs;
 
-impl Actor for CertificatesActor {
-    type Msg = CertificatesMessage;
-    type State = CertificatesState;
-    type Arguments = CertificatesArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<CertificatesMessage>,
-        CertificatesArgs { listeners, metrics, tasks }: CertificatesArgs,
-    ) -> Result<CertificatesState, ActorProcessingErr> {
-        let myself = Myself::new(myself, tasks);
+    fn start(
+        CertificatesArgs { listeners, metrics }: CertificatesArgs,
+        myself: Myself<CertificatesMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
         for listener in &listeners {
             metrics.tls_followed(listener.listener);
             listener.report_expiry(&metrics);
@@ -71,30 +64,24 @@ impl Actor for CertificatesActor {
         if !listeners.is_empty() {
             myself.every("timer", POLL_INTERVAL, || CertificatesMessage::Tick);
         }
-        Ok(CertificatesState { listeners, is_reload_due: false, metrics, myself })
+        Ok(Self { listeners, is_reload_due: false, metrics, myself })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<CertificatesMessage>,
-        message: CertificatesMessage,
-        state: &mut CertificatesState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: CertificatesMessage) {
         match message {
-            CertificatesMessage::Tick => state.read(),
-            CertificatesMessage::Reload(_slot) => state.is_reload_due = true,
-            CertificatesMessage::Read(listeners) => state.listeners = listeners,
+            CertificatesMessage::Tick => self.read(),
+            CertificatesMessage::Reload(_slot) => self.is_reload_due = true,
+            CertificatesMessage::Read(listeners) => self.listeners = listeners,
             #[cfg(test)]
             CertificatesMessage::Panic => panic!("asked to fail"),
         }
-        if state.is_reload_due {
-            state.read();
+        if self.is_reload_due {
+            self.read();
         }
-        Ok(())
     }
 }
 
-impl CertificatesState {
+impl CertificatesActor {
     /// Starts reading the files, unless a task is already doing so.
     fn read(&mut self) {
         if self.listeners.is_empty() {

@@ -13,14 +13,14 @@ mod readers;
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::time::Instant;
 
+use super::child::ChildActor;
 use super::myself::Myself;
 use super::raft::RaftHandle;
 use super::watch::WatchHub;
 use crate::config::HistoryConfig;
-use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
 use plan::{CompactionInput, Timeline, target};
 use readers::ReaderPin;
@@ -51,12 +51,10 @@ pub struct CompactionArgs {
     pub hub: WatchHub,
     /// How much history to retain.
     pub config: HistoryConfig,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// The state of the compaction actor.
-pub struct CompactionState {
+pub struct CompactionActor {
     args: CompactionArgs,
     timeline: Timeline,
     readers: ReaderPin,
@@ -65,22 +63,16 @@ pub struct CompactionState {
     due: Instant,
 }
 
-/// See the module.
-pub struct CompactionActor;
+impl ChildActor for CompactionActor {
+    type Message = CompactionMessage;
+    type Args = CompactionArgs;
 
-impl Actor for CompactionActor {
-    type Msg = CompactionMessage;
-    type State = CompactionState;
-    type Arguments = CompactionArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<CompactionMessage>,
+    fn start(
         args: CompactionArgs,
-    ) -> Result<CompactionState, ActorProcessingErr> {
-        let myself = Myself::new(myself, args.tasks.clone());
+        myself: Myself<CompactionMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
         myself.every("timer", TICK_INTERVAL, || CompactionMessage::Tick);
-        Ok(CompactionState {
+        Ok(Self {
             readers: ReaderPin::new(&args.raft),
             args,
             timeline: Timeline::default(),
@@ -90,23 +82,17 @@ impl Actor for CompactionActor {
         })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<CompactionMessage>,
-        message: CompactionMessage,
-        state: &mut CompactionState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: CompactionMessage) {
         match message {
-            CompactionMessage::Tick => on_tick(state),
-            CompactionMessage::Compacted => state.is_compacting = false,
+            CompactionMessage::Tick => on_tick(self),
+            CompactionMessage::Compacted => self.is_compacting = false,
             #[cfg(test)]
             CompactionMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }
 
-fn on_tick(state: &mut CompactionState) {
+fn on_tick(state: &mut CompactionActor) {
     let CompactionArgs { raft, hub, config, .. } = &state.args;
     let for_space = raft.revision_to_compact_for_space();
     state.readers.update(raft, hub, for_space.is_some());
@@ -132,7 +118,7 @@ fn on_tick(state: &mut CompactionState) {
 
 /// Returns the revision that the settings allow compacting at, if this node is the leader and a
 /// periodic compaction is due.
-fn by_settings(state: &mut CompactionState) -> Option<u64> {
+fn by_settings(state: &mut CompactionActor) -> Option<u64> {
     let CompactionArgs { raft, hub, config, .. } = &state.args;
     if Instant::now() < state.due {
         return None;

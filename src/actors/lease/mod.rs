@@ -16,14 +16,14 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use super::child::ChildActor;
 use super::mailbox::{Mailbox, Slot};
 use super::myself::Myself;
 use super::raft::RaftHandle;
-use crate::runtime::Tasks;
 use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
@@ -75,12 +75,10 @@ pub struct Renewal {
 pub struct LeaseArgs {
     /// Proposes renewals and expiries.
     pub raft: RaftHandle,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// The state of the lease actor.
-pub struct LeaseState {
+pub struct LeaseActor {
     raft: RaftHandle,
     waiting: Vec<(Renewal, Slot)>,
     waiting_leases: usize,
@@ -91,22 +89,13 @@ pub struct LeaseState {
     myself: Myself<LeaseMessage>,
 }
 
-/// See the module.
-pub struct LeaseActor;
+impl ChildActor for LeaseActor {
+    type Message = LeaseMessage;
+    type Args = LeaseArgs;
 
-impl Actor for LeaseActor {
-    type Msg = LeaseMessage;
-    type State = LeaseState;
-    type Arguments = LeaseArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<LeaseMessage>,
-        args: LeaseArgs,
-    ) -> Result<LeaseState, ActorProcessingErr> {
-        let myself = Myself::new(myself, args.tasks);
+    fn start(args: LeaseArgs, myself: Myself<LeaseMessage>) -> Result<Self, ActorProcessingErr> {
         myself.every("timer", TICK_INTERVAL, || LeaseMessage::Tick);
-        Ok(LeaseState {
+        Ok(Self {
             raft: args.raft,
             waiting: Vec::new(),
             waiting_leases: 0,
@@ -116,31 +105,25 @@ impl Actor for LeaseActor {
         })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<LeaseMessage>,
-        message: LeaseMessage,
-        state: &mut LeaseState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: LeaseMessage) {
         match message {
-            LeaseMessage::Renew(renewal, slot) => on_renew(state, renewal, slot),
+            LeaseMessage::Renew(renewal, slot) => on_renew(self, renewal, slot),
             LeaseMessage::BatchEnded => {
-                state.batches -= 1;
-                begin_batch(state, 1);
+                self.batches -= 1;
+                begin_batch(self, 1);
             }
             LeaseMessage::Tick => {
-                begin_batch(state, BATCHES_MAX);
-                expire_due(state);
+                begin_batch(self, BATCHES_MAX);
+                expire_due(self);
             }
-            LeaseMessage::Expired => state.is_expiring = false,
+            LeaseMessage::Expired => self.is_expiring = false,
             #[cfg(test)]
             LeaseMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }
 
-fn on_renew(state: &mut LeaseState, renewal: Renewal, slot: Slot) {
+fn on_renew(state: &mut LeaseActor, renewal: Renewal, slot: Slot) {
     if state.waiting_leases + renewal.ids.len() > WAITING_LEASES_MAX {
         let retry_after_ms = crate::types::limits::SESSION_RETRY_AFTER_MS;
         // The caller may be gone.
@@ -153,7 +136,7 @@ fn on_renew(state: &mut LeaseState, renewal: Renewal, slot: Slot) {
 }
 
 /// Proposes the waiting renewals if fewer than `limit` batches are in flight.
-fn begin_batch(state: &mut LeaseState, limit: usize) {
+fn begin_batch(state: &mut LeaseActor, limit: usize) {
     if state.batches >= limit || state.waiting.is_empty() {
         return;
     }
@@ -207,7 +190,7 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
 }
 
 /// Starts expiring the leases that are due, if this node is the leader.
-fn expire_due(state: &mut LeaseState) {
+fn expire_due(state: &mut LeaseActor) {
     if state.is_expiring || !state.raft.leads() || !state.raft.has_leases() {
         return;
     }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::time::{Instant, sleep};
 
 use super::changes::{ChangeEnded, Changes};
@@ -15,10 +15,10 @@ use super::context::MembershipContext;
 use super::join::{JoinEvent, Joins};
 use super::publish::{PublishError, Registration, announce, publish};
 use super::status::{self, STATUS_PAUSE};
+use crate::actors::child::ChildActor;
 use crate::actors::exit::{Exit, ExitReason};
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
-use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 
@@ -72,12 +72,10 @@ pub struct MembershipArgs {
     pub exit: Exit,
     /// Counts joins.
     pub metrics: NodeMetrics,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// The state of the membership actor.
-pub struct MembershipState {
+pub struct MembershipActor {
     args: MembershipArgs,
     myself: Myself<MembershipMessage>,
     joins: Joins,
@@ -94,27 +92,21 @@ pub struct MembershipState {
     unreached: u64,
 }
 
-/// See the module.
-pub struct MembershipActor;
+impl ChildActor for MembershipActor {
+    type Message = MembershipMessage;
+    type Args = MembershipArgs;
 
-impl Actor for MembershipActor {
-    type Msg = MembershipMessage;
-    type State = MembershipState;
-    type Arguments = MembershipArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<MembershipMessage>,
+    fn start(
         args: MembershipArgs,
-    ) -> Result<MembershipState, ActorProcessingErr> {
-        let myself = Myself::new(myself, args.tasks.clone());
+        myself: Myself<MembershipMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
         let context = &args.context;
-        args.tasks.run_job("publish", publish_until_done(args.clone()));
+        myself.tasks().run_job("publish", publish_until_done(args.clone()));
         myself.every("timer", TICK, || MembershipMessage::Tick);
         myself.on_change("follow", context.members.watch_node_registry(), || {
             MembershipMessage::RegistryChanged
         });
-        Ok(MembershipState {
+        Ok(Self {
             joins: Joins::new(
                 context.clone(),
                 args.metrics.clone(),
@@ -131,26 +123,20 @@ impl Actor for MembershipActor {
         })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<MembershipMessage>,
-        message: MembershipMessage,
-        state: &mut MembershipState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: MembershipMessage) {
         match message {
             MembershipMessage::Request(request, deadline, reply, slot) => {
-                state.changes.request(*request, deadline, reply, slot);
+                self.changes.request(*request, deadline, reply, slot);
             }
-            MembershipMessage::Join(event) => state.joins.handle(event, &mut state.changes),
-            MembershipMessage::ChangeEnded(ChangeEnded) => state.changes.run_next(),
-            MembershipMessage::Tick => on_tick(state),
-            MembershipMessage::RegistryChanged => state.joins.drive(&mut state.changes),
-            MembershipMessage::CheckMembership(_slot) => ask(state),
-            MembershipMessage::StatusKnown(status) => on_status_known(state, status),
+            MembershipMessage::Join(event) => self.joins.handle(event, &mut self.changes),
+            MembershipMessage::ChangeEnded(ChangeEnded) => self.changes.run_next(),
+            MembershipMessage::Tick => on_tick(self),
+            MembershipMessage::RegistryChanged => self.joins.drive(&mut self.changes),
+            MembershipMessage::CheckMembership(_slot) => ask(self),
+            MembershipMessage::StatusKnown(status) => on_status_known(self, status),
             #[cfg(test)]
             MembershipMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }
 
@@ -168,7 +154,7 @@ async fn publish_until_done(MembershipArgs { context, own, exit, .. }: Membershi
     }
 }
 
-fn on_tick(state: &mut MembershipState) {
+fn on_tick(state: &mut MembershipActor) {
     state.joins.drive(&mut state.changes);
     let members = &state.args.context.members;
     let view = members.view();
@@ -184,7 +170,7 @@ fn on_tick(state: &mut MembershipState) {
 /// Checks whether this node is still a member if it hears from no leader or quorum, or is missing
 /// from its own copy of the membership. The check is needed because the leader stops contacting a
 /// removed node.
-fn check_membership(state: &mut MembershipState) {
+fn check_membership(state: &mut MembershipActor) {
     let MembershipContext { raft, members, .. } = &state.args.context;
     let view = members.view();
     // A removed learner still reports its last leader. Only the silence reveals the removal.
@@ -207,7 +193,7 @@ fn check_membership(state: &mut MembershipState) {
 
 /// Asks the cluster whether this node is still a member, unless a check is in progress or this node
 /// leads a quorum.
-fn ask(state: &mut MembershipState) {
+fn ask(state: &mut MembershipActor) {
     if state.is_checking || state.args.context.members.view().leads_a_quorum() {
         return;
     }
@@ -218,7 +204,7 @@ fn ask(state: &mut MembershipState) {
         .run("status", async move { MembershipMessage::StatusKnown(status::ask(&context).await) });
 }
 
-fn on_status_known(state: &mut MembershipState, status: Option<MembershipStatus>) {
+fn on_status_known(state: &mut MembershipActor, status: Option<MembershipStatus>) {
     state.is_checking = false;
     match status {
         Some(MembershipStatus::Removed) => state.args.exit.report(ExitReason::Removed),
@@ -228,8 +214,8 @@ fn on_status_known(state: &mut MembershipState, status: Option<MembershipStatus>
         Some(MembershipStatus::Member) if !state.args.context.members.is_led() => {
             (state.unanswered, state.unreached) = (0, state.unreached + 1);
             if state.unreached.is_multiple_of(UNREACHED_EVERY) {
-                let MembershipArgs { context, own, exit, tasks, .. } = state.args.clone();
-                tasks.run_job("announce", async move {
+                let MembershipArgs { context, own, exit, .. } = state.args.clone();
+                state.myself.tasks().run_job("announce", async move {
                     if let Err(PublishError::NotRecognised(reason)) =
                         announce(&context, &own, true).await
                     {

@@ -9,12 +9,14 @@
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::handle::RaftHandle;
 use super::start::Parts;
+use crate::actors::child::ChildActor;
+use crate::actors::myself::Myself;
 use crate::config::RaftConfig;
 use crate::runtime::Tasks;
 
@@ -37,24 +39,23 @@ pub struct RaftArgs {
     pub raft: RaftHandle,
     /// The Raft settings, including log retention.
     pub config: RaftConfig,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
-/// See the module.
-pub struct RaftActor;
+/// The state of the raft actor.
+pub struct RaftActor {
+    raft: RaftHandle,
+    tasks: Tasks,
+}
 
-impl Actor for RaftActor {
-    type Msg = RaftMessage;
-    type State = RaftArgs;
-    type Arguments = RaftArgs;
+impl ChildActor for RaftActor {
+    type Message = RaftMessage;
+    type Args = RaftArgs;
 
-    async fn pre_start(
-        &self,
-        _myself: ActorRef<RaftMessage>,
-        args: RaftArgs,
-    ) -> Result<RaftArgs, ActorProcessingErr> {
-        let RaftArgs { raft, config, tasks } = &args;
+    fn start(
+        RaftArgs { raft, config }: RaftArgs,
+        myself: Myself<RaftMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
+        let tasks = myself.tasks().clone();
         let Parts {
             writes,
             reads,
@@ -79,24 +80,19 @@ impl Actor for RaftActor {
         tasks.run_loop("leader-health", members.clone().lead_while_healthy());
         tasks.run_loop("quorum", members.clone().track_quorum());
         tasks.run_loop("early-votes", election.clone().request_votes_early());
-        tasks.run_loop("log-purge", snapshots.clone().purge_log(config.clone()));
+        tasks.run_loop("log-purge", snapshots.clone().purge_log(config));
         tasks.run_job("log-format", snapshots.clone().convert_log());
 
         tasks.run_loop("clock", clock.clone().keep_time());
         tasks.run_loop("state-comparison", integrity.clone().compare_states());
-        Ok(args)
+        Ok(Self { raft, tasks })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<RaftMessage>,
-        message: RaftMessage,
-        state: &mut RaftArgs,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: RaftMessage) {
         match message {
             RaftMessage::HandOver(reply) => {
-                let raft = state.raft.clone();
-                state.tasks.run_job("hand-over", async move {
+                let raft = self.raft.clone();
+                self.tasks.run_job("hand-over", async move {
                     hand_over(&raft.parts).await;
                     // The supervisor has its own timeout and may have stopped waiting.
                     let _ = reply.send(());
@@ -105,7 +101,6 @@ impl Actor for RaftActor {
             #[cfg(test)]
             RaftMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }
 

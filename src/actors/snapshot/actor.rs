@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 
 use super::apply::{self, ApplyMessage, Receiver};
 use super::export::{IDLE_MAX, export};
 use super::handle::SnapshotHandle;
 use super::preseed::Preseed;
 use super::transfer::Seedings;
+use crate::actors::child::ChildActor;
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
 use crate::config::SnapshotConfig;
@@ -44,68 +45,54 @@ pub struct SnapshotArgs {
     pub config: SnapshotConfig,
     /// Counts received bytes.
     pub metrics: NodeMetrics,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// The state of the snapshot actor.
-pub struct SnapshotState {
+pub struct SnapshotActor {
     handle: SnapshotHandle,
     tasks: Tasks,
     seedings: Seedings,
     receiver: Receiver,
 }
 
-/// See the [module](super).
-pub struct SnapshotActor;
+impl ChildActor for SnapshotActor {
+    type Message = SnapshotMessage;
+    type Args = SnapshotArgs;
 
-impl Actor for SnapshotActor {
-    type Msg = SnapshotMessage;
-    type State = SnapshotState;
-    type Arguments = SnapshotArgs;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<SnapshotMessage>,
-        SnapshotArgs { handle, config, metrics, tasks }: SnapshotArgs,
-    ) -> Result<SnapshotState, ActorProcessingErr> {
-        let myself = Myself::new(myself, tasks.clone());
-
+    fn start(
+        SnapshotArgs { handle, config, metrics }: SnapshotArgs,
+        myself: Myself<SnapshotMessage>,
+    ) -> Result<Self, ActorProcessingErr> {
+        let tasks = myself.tasks().clone();
         let stall_max = Duration::from_millis(config.transfer_stall_ms);
         myself.every("timer", IDLE_MAX.min(stall_max) / 2, || SnapshotMessage::Sweep);
         let (raft, incoming) = (handle.context.raft.clone(), handle.context.incoming.clone());
         let seedings = Seedings::new(raft.clone(), stall_max, tasks.clone());
 
         let receiver = Receiver::new(raft, incoming, metrics, stall_max, tasks.clone());
-        Ok(SnapshotState { handle, tasks, seedings, receiver })
+        Ok(Self { handle, tasks, seedings, receiver })
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<SnapshotMessage>,
-        message: SnapshotMessage,
-        state: &mut SnapshotState,
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: SnapshotMessage) {
         match message {
             SnapshotMessage::Preseed(preseed, _slot) => {
-                state.tasks.run_job("preseed", state.handle.clone().run_preseed(preseed));
+                self.tasks.run_job("preseed", self.handle.clone().run_preseed(preseed));
             }
             SnapshotMessage::Transfer(request, reply, _slot) => {
-                drop(reply.send(state.seedings.seed(request)))
+                drop(reply.send(self.seedings.seed(request)))
             }
-            SnapshotMessage::Apply(message, _slot) => state.receiver.handle(message),
+            SnapshotMessage::Apply(message, _slot) => self.receiver.handle(message),
             SnapshotMessage::Export(least, reply, _slot) => {
-                let exported = export(state.handle.context.raft.clone(), least);
-                state.tasks.run_job("export", async move { drop(reply.send(exported.await)) });
+                let exported = export(self.handle.context.raft.clone(), least);
+                self.tasks.run_job("export", async move { drop(reply.send(exported.await)) });
             }
             SnapshotMessage::Sweep => {
-                state.handle.context.downloads.sweep();
-                state.handle.context.raft.outbox().sweep();
-                state.receiver.sweep();
+                self.handle.context.downloads.sweep();
+                self.handle.context.raft.outbox().sweep();
+                self.receiver.sweep();
             }
             #[cfg(test)]
             SnapshotMessage::Panic => panic!("asked to fail"),
         }
-        Ok(())
     }
 }

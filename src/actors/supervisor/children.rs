@@ -2,20 +2,20 @@
 //!
 //! # To add an actor
 //! 1. Write it in its own module: its messages, its arguments, its state with an implementation of
-//!    [`ChildActor`], and its handle. It starts all other work with the [`Tasks`] that it is given.
+//!    [`ChildActor`](crate::actors::child::ChildActor), and its handle. It starts all other work
+//!    with the [`Tasks`] that it is given.
 //! 2. If other components use it, add its handle to [`NodeHandles`]. If they also send it messages,
 //!    the handle has a [`Mailbox`](crate::actors::Mailbox), which bounds them, and each such
 //!    message carries the [`Slot`](crate::actors::Slot) that the mailbox issues.
 //! 3. Add a row to [`CHILDREN`], after the actors that it uses. Logging, metrics, restarts and
 //!    orderly shutdown all follow from that row.
 
-use futures_util::future::BoxFuture;
-use ractor::{Actor, ActorCell, SpawnErr};
-use tokio::task::JoinHandle;
+use ractor::ActorCell;
 
 use crate::actors::auth::AuthActor;
 use crate::actors::backup::{BackupActor, BackupArgs};
 use crate::actors::certificates::{CertificatesActor, CertificatesArgs};
+use crate::actors::child::{Spawn, spawn};
 use crate::actors::compaction::{CompactionActor, CompactionArgs};
 use crate::actors::handles::{NodeHandles, SupervisorArgs};
 use crate::actors::lease::{LeaseActor, LeaseArgs};
@@ -35,9 +35,9 @@ pub(super) static CHILDREN: &[Child] = &[
         name: RAFT,
         mailbox: None,
         start: |Node { args, handles }, tasks, supervisor| {
-            spawn(
-                RaftActor,
-                RaftArgs { raft: handles.raft, config: args.raft_config, tasks },
+            spawn::<RaftActor>(
+                RaftArgs { raft: handles.raft, config: args.raft_config },
+                tasks,
                 supervisor,
             )
         },
@@ -49,7 +49,7 @@ pub(super) static CHILDREN: &[Child] = &[
         mailbox: Some(|handles| &handles.snapshot.mailbox),
         start: |Node { args, handles }, tasks, supervisor| {
             let (handle, config, metrics) = (handles.snapshot, args.snapshot_config, args.metrics);
-            spawn(SnapshotActor, SnapshotArgs { handle, config, metrics, tasks }, supervisor)
+            spawn::<SnapshotActor>(SnapshotArgs { handle, config, metrics }, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::snapshot::SnapshotMessage::Panic).is_ok(),
@@ -58,9 +58,8 @@ pub(super) static CHILDREN: &[Child] = &[
         name: "auth",
         mailbox: Some(|handles| &handles.auth.mailbox),
         start: |Node { args, handles }, tasks, supervisor| {
-            let args =
-                handles.auth.args(args.listeners, args.access, handles.raft, args.exit, tasks);
-            spawn(AuthActor, args, supervisor)
+            let args = handles.auth.args(args.listeners, args.access, handles.raft, args.exit);
+            spawn::<AuthActor>(args, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::auth::AuthMessage::Panic).is_ok(),
@@ -70,9 +69,8 @@ pub(super) static CHILDREN: &[Child] = &[
         mailbox: Some(|handles| &handles.membership.mailbox),
         start: |Node { args, handles }, tasks, supervisor| {
             let (context, own) = (handles.membership.context, args.registration);
-            let args =
-                MembershipArgs { context, own, exit: args.exit, metrics: args.metrics, tasks };
-            spawn(MembershipActor, args, supervisor)
+            let args = MembershipArgs { context, own, exit: args.exit, metrics: args.metrics };
+            spawn::<MembershipActor>(args, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| {
@@ -83,7 +81,7 @@ pub(super) static CHILDREN: &[Child] = &[
         name: "lease",
         mailbox: Some(|handles| &handles.leases.mailbox),
         start: |Node { handles, .. }, tasks, supervisor| {
-            spawn(LeaseActor, LeaseArgs { raft: handles.raft, tasks }, supervisor)
+            spawn::<LeaseActor>(LeaseArgs { raft: handles.raft }, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::lease::LeaseMessage::Panic).is_ok(),
@@ -92,9 +90,9 @@ pub(super) static CHILDREN: &[Child] = &[
         name: "watch",
         mailbox: None,
         start: |Node { handles, .. }, tasks, supervisor| {
-            spawn(
-                WatchActor,
-                WatchArgs { raft: handles.raft, hub: handles.watches, tasks },
+            spawn::<WatchActor>(
+                WatchArgs { raft: handles.raft, hub: handles.watches },
+                tasks,
                 supervisor,
             )
         },
@@ -106,7 +104,7 @@ pub(super) static CHILDREN: &[Child] = &[
         mailbox: None,
         start: |Node { args, handles }, tasks, supervisor| {
             let (raft, hub, config) = (handles.raft, handles.watches, args.history_config);
-            spawn(CompactionActor, CompactionArgs { raft, hub, config, tasks }, supervisor)
+            spawn::<CompactionActor>(CompactionArgs { raft, hub, config }, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| {
@@ -119,8 +117,8 @@ pub(super) static CHILDREN: &[Child] = &[
         start: |Node { args, handles }, tasks, supervisor| {
             let (config, cluster_key) = (args.backup_config, args.cluster_key);
             let (data_dir, metrics) = (args.data_dir, args.metrics);
-            let args = BackupArgs { handles, config, data_dir, cluster_key, metrics, tasks };
-            spawn(BackupActor, args, supervisor)
+            let args = BackupArgs { handles, config, data_dir, cluster_key, metrics };
+            spawn::<BackupActor>(args, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::backup::BackupMessage::Panic).is_ok(),
@@ -139,7 +137,7 @@ pub(super) static CHILDREN: &[Child] = &[
                 cluster_key: args.cluster_key,
                 metrics: args.metrics,
             };
-            spawn(ArchiveActor, (archiver, tasks), supervisor)
+            spawn::<ArchiveActor>(archiver, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::archive::ArchiveMessage::Panic).is_ok(),
@@ -149,7 +147,7 @@ pub(super) static CHILDREN: &[Child] = &[
         mailbox: Some(|handles| &handles.certificates.mailbox),
         start: |Node { args, .. }, tasks, supervisor| {
             let (listeners, metrics) = (args.certificates, args.metrics);
-            spawn(CertificatesActor, CertificatesArgs { listeners, metrics, tasks }, supervisor)
+            spawn::<CertificatesActor>(CertificatesArgs { listeners, metrics }, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| {
@@ -177,16 +175,6 @@ pub struct Child {
 pub struct Node {
     pub(super) args: SupervisorArgs,
     pub(super) handles: NodeHandles,
-}
-
-/// A starting actor. It resolves to the actor and its task.
-pub(super) type Spawn = BoxFuture<'static, Result<(ActorCell, JoinHandle<()>), SpawnErr>>;
-
-fn spawn<A: Actor>(actor: A, arguments: A::Arguments, supervisor: ActorCell) -> Spawn {
-    Box::pin(async move {
-        let (actor, task) = Actor::spawn_linked(None, actor, arguments, supervisor).await?;
-        Ok((actor.get_cell(), task))
-    })
 }
 
 impl NodeHandles {

@@ -164,7 +164,7 @@ impl Actor for NodeSupervisor {
                 }
             }
             SupervisorMessage::Restart(child) => {
-                // A child's `pre_start` does no I/O, so this is short.
+                // A child's `start` does no I/O, so this is short.
                 if let Err(error) = state.start(&actor, child).await {
                     state.on_failed(child, error.to_string());
                 }

@@ -14,15 +14,17 @@ mod recent;
 
 use std::time::Duration;
 
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor::ActorProcessingErr;
 use tokio::time::sleep;
 
 pub use hub::WatchHub;
 pub use liveness::Trouble;
 pub(crate) use one_watch::{ReadyWatches, Watch};
 
+use super::child::ChildActor;
+use super::myself::Myself;
 use super::raft::RaftHandle;
-use crate::runtime::{Tasks, blocking};
+use crate::runtime::blocking;
 use crate::types::RequestError;
 
 /// The pause after the state could not be read.
@@ -44,35 +46,23 @@ pub struct WatchArgs {
     pub raft: RaftHandle,
     /// The hub to feed.
     pub hub: WatchHub,
-    /// The actor's tasks.
-    pub tasks: Tasks,
 }
 
 /// Feeds the hub, without a message for each write. After a restart, it resumes from the hub's
 /// position.
 pub struct WatchActor;
 
-impl Actor for WatchActor {
-    type Msg = WatchMessage;
-    type State = ();
-    type Arguments = WatchArgs;
+impl ChildActor for WatchActor {
+    type Message = WatchMessage;
+    type Args = WatchArgs;
 
-    async fn pre_start(
-        &self,
-        _myself: ActorRef<WatchMessage>,
-        args: WatchArgs,
-    ) -> Result<(), ActorProcessingErr> {
-        args.tasks.run_loop("pulse", liveness::check(args.raft.clone(), args.hub.clone()));
-        args.tasks.run_loop("feed", feed(args.raft, args.hub));
-        Ok(())
+    fn start(args: WatchArgs, myself: Myself<WatchMessage>) -> Result<Self, ActorProcessingErr> {
+        myself.tasks().run_loop("pulse", liveness::check(args.raft.clone(), args.hub.clone()));
+        myself.tasks().run_loop("feed", feed(args.raft, args.hub));
+        Ok(Self)
     }
 
-    async fn handle(
-        &self,
-        _myself: ActorRef<WatchMessage>,
-        message: WatchMessage,
-        _state: &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    fn handle(&mut self, message: WatchMessage) {
         match message {
             #[cfg(test)]
             WatchMessage::Panic => panic!("asked to fail"),
