@@ -25,7 +25,7 @@ use crate::types::limits::SESSION_RETRY_AFTER_MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MailboxError {
     /// The queue is at its limit.
-    #[error("has too much to do; try again")]
+    #[error("is overloaded; try again")]
     Full,
     /// The actor is restarting, or the node is stopping.
     #[error("is not running")]

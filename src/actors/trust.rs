@@ -146,7 +146,7 @@ impl Trust {
     fn refusal(&self) -> RequestError {
         RequestError::Unavailable {
             reason: format!(
-                "this node does not trust its state and repairs itself; ask another ({})",
+                "this node does not trust its state and is repairing itself; use another ({})",
                 self.describe()
             ),
         }

@@ -107,7 +107,7 @@ pub(super) async fn run(
         {
             if exists_since.get_or_insert_with(Instant::now).elapsed() > LOG_WAIT_MAX {
                 return Err(ExitReason::NotRecognised(format!(
-                    "the cluster already exists at {holder}; restart this node, and it joins"
+                    "the cluster already exists at {holder}; restart this node to join it"
                 )));
             }
             sleep(PAUSE).await;
@@ -121,7 +121,7 @@ pub(super) async fn run(
         if verdict == Verdict::Bootstrap {
             tracing::info!(
                 initial_members = initial_members.len(),
-                "every founder is empty: founding"
+                "all initial members are empty; bootstrapping the cluster"
             );
             return members.found(initial_members).await.map_err(failed);
         }
@@ -160,9 +160,9 @@ fn log_waiting(verdict: &Verdict, initial_members: &BTreeMap<NodeId, PeerAddress
         Verdict::Bootstrap => {}
         Verdict::Wait { holder } => tracing::warn!(
             initial_member = name(holder),
-            "a founder holds the cluster already, and this node nothing: it waits for the log. If \
-             this node has lost its data, stop it, remove it with 'chainfire member remove' and \
-             start it with --join"
+            "an initial member already has the cluster's data and this node has none; waiting for \
+             the log. If this node has lost its data, stop it, remove it with 'chainfire member \
+             remove' and start it with --join"
         ),
         Verdict::Retry { silent, reason } => tracing::warn!(
             initial_members = silent.iter().map(name).collect::<Vec<_>>().join(", "),

@@ -89,8 +89,8 @@ impl Claiming {
         }
         if !self.started.is_fresh {
             tracing::error!(
-                "the claim was drawn by an earlier start, and says nothing of what was lost since; \
-                 restart the node"
+                "the accepted claim is from an earlier start and does not cover entries lost \
+                 since; restart the node"
             );
             return;
         }

@@ -39,7 +39,11 @@ pub(super) fn set(
         ("etcd_mvcc_put_total", "Keys put since the start.", stats.keys_put),
         ("etcd_mvcc_delete_total", "Keys deleted since the start.", stats.keys_deleted),
         ("etcd_debugging_mvcc_watcher_total", "Open watches.", handles.watches.watches() as u64),
-        ("etcd_debugging_auth_revision", "Revision of users.", handles.auth.view().revision()),
+        (
+            "etcd_debugging_auth_revision",
+            "Revision of users and roles.",
+            handles.auth.view().revision(),
+        ),
     ]);
 }
 

@@ -57,7 +57,7 @@ async fn storage_failure(
     }
     if is_log_damage(&error) {
         // The log has recorded the corruption. The next start, in this process, rebuilds it.
-        tracing::error!(%error, "the log is damaged; the node stops to make it anew");
+        tracing::error!(%error, "the log is corrupt; restarting the node to rebuild it");
         return Some(ExitReason::Distrusted(error.to_string()));
     }
     Some(ExitReason::StorageFailed(error.to_string()))

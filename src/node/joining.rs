@@ -107,8 +107,8 @@ fn log_state_reuse(held: Option<(ClusterId, Option<LogId>)>, unusable: Option<&s
         Some(reason) => tracing::warn!(
             last_entry = last.index,
             reason,
-            "the cluster's log does not continue the state in the data directory: it is removed, \
-             and the whole state is sent"
+            "the cluster's log does not continue the state in the data directory; replacing the \
+             state with a full snapshot"
         ),
     }
 }
@@ -317,7 +317,7 @@ async fn call_member(
     match timeout(CALL_MAX, call).await {
         Ok(Ok(response)) => Ok(response?),
         Ok(Err(error)) => Err(ContactError::Transient(format!("{contact}: {error}"))),
-        Err(_) => Err(ContactError::Transient(format!("{contact} gave no answer in time"))),
+        Err(_) => Err(ContactError::Transient(format!("{contact} did not respond in time"))),
     }
 }
 
@@ -359,13 +359,13 @@ async fn failure(joining: &Joining, options: &ConnectOptions, raft: &RaftHandle)
         match membership_status(&joining.contacts, options, node.node_id).await {
             Some(MembershipStatus::JoinFailed { reason }) => return reason,
             Some(MembershipStatus::Removed) => {
-                return "the cluster does not know of it any more".to_owned();
+                return "the cluster no longer knows this node".to_owned();
             }
             Some(MembershipStatus::Joining | MembershipStatus::Member) | None => {
                 let holds = raft.progress().applied_index > 0;
                 if joining.waits && holds && !std::mem::replace(&mut logged, true) {
                     tracing::warn!(
-                        "this node holds the state and waits to be added: run 'chainfire member \
+                        "this node has the state and waits to be added: run 'chainfire member \
                          add {}' on the cluster",
                         node.name
                     );

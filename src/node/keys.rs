@@ -18,7 +18,7 @@ use crate::storage::directory::{check_ours, create_directories, is_made};
 pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError> {
     if config.auth.insecure_no_auth {
         tracing::warn!(
-            "INSECURE: requests are not authenticated, whoever can connect may do everything"
+            "INSECURE: requests are not authenticated; anyone who can connect has full access"
         );
         return Ok(None);
     }
@@ -52,7 +52,8 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     tracing::info!(
         cluster_key = %path.display(),
         credentials = %credentials.display(),
-        "made the keys of a new cluster; clients sign with the credentials (--credentials)"
+        "created the cluster key and root's credentials; clients sign with the credentials \
+         (--credentials)"
     );
     Ok(Some(key))
 }

@@ -88,7 +88,7 @@ impl Listeners {
                 tracing::warn!(
                     listener = name,
                     address = %listener.local_addr(),
-                    "other machines connect without TLS: whoever can listen on the network reads keys \
+                    "other machines connect without TLS, so anyone on the network can read keys \
                      and values; see the section [tls]"
                 );
             }

@@ -23,20 +23,20 @@ pub(super) fn prepare(config: &NodeConfig) {
         Ok(limit) => tracing::warn!(
             limit,
             wanted,
-            "the node may open fewer files than its limits of connections need; raise the limit \
-             (LimitNOFILE of systemd, ulimit -n), or lower the section [limits]"
+            "the open file limit is too low for the connection limits; raise it (LimitNOFILE of \
+             systemd, ulimit -n), or lower the limits in the section [limits]"
         ),
-        Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
+        Err(error) => tracing::warn!(%error, "cannot raise the open file limit"),
     }
     // With pages of 2 MiB the heap is 50% larger, and the node is no faster.
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::info!(%error, "the node may take more memory than it needs");
+        tracing::info!(%error, "cannot disable transparent huge pages, which use more memory");
     }
     // Core dumps are disabled because the memory contains users' secrets.
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(error) = setrlimit(Resource::Core, none) {
-        tracing::warn!(%error, "a crash may leave a copy of the memory, with keys, on a disk");
+        tracing::warn!(%error, "cannot disable core dumps; a crash may write secrets to disk");
     }
 }
 

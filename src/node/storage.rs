@@ -63,7 +63,10 @@ impl OpenStorage {
             mark_stopped(&self.directory)
         });
         if let Err(error) = closed.await {
-            tracing::error!(%error, "a copy of the directory will be refused");
+            tracing::error!(
+                %error,
+                "cannot record the clean shutdown; a copy of the data directory will be refused"
+            );
         }
     }
 }

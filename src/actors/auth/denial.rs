@@ -6,7 +6,7 @@ use crate::types::RequestError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// The access key or its user was deactivated or removed after the connection was opened.
-    #[error("key {access_key_id} is no longer accepted")]
+    #[error("access key {access_key_id} is no longer accepted")]
     KeyNotInForce {
         /// The ID of the access key.
         access_key_id: String,
@@ -18,13 +18,13 @@ pub enum Denial {
         access_key_id: String,
     },
     /// The request comes from outside the networks that the access key is restricted to.
-    #[error("key {access_key_id} is not accepted from this address; see `key list`")]
+    #[error("access key {access_key_id} is not accepted from this address; see `key list`")]
     KeyFromElsewhere {
         /// The ID of the access key.
         access_key_id: String,
     },
     /// The access key is restricted to reading one key range.
-    #[error("key {access_key_id} is only for reading some keys; see `whoami`")]
+    #[error("access key {access_key_id} is only for reading some keys; see `whoami`")]
     KeyOnlyReads {
         /// The ID of the access key.
         access_key_id: String,

@@ -317,7 +317,7 @@ impl KeyLookup for KeysInForce {
         match self.ring.open(key) {
             Ok(secret) => Some(secret),
             Err(error) => {
-                tracing::error!(access_key_id, %error, "cannot decrypt or use a key");
+                tracing::error!(access_key_id, %error, "cannot decrypt an access key");
                 None
             }
         }

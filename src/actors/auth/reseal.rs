@@ -34,7 +34,7 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: Acc
                 if let Err(error) =
                     raft.propose_internal(Operation::Access(operation), deadline).await
                 {
-                    tracing::debug!(%error, "secrets were not sealed anew yet");
+                    tracing::debug!(%error, "cannot reseal secrets yet; retrying");
                     sleep(PAUSE).await;
                 }
             }

@@ -64,7 +64,7 @@ pub(super) async fn run(uses: Arc<KeyUsage>, raft: RaftHandle) {
         let Some(operation) = uses.take() else { continue };
         let deadline = Instant::now() + PROPOSAL_MAX;
         if let Err(error) = raft.propose_internal(Operation::Access(operation), deadline).await {
-            tracing::debug!(%error, "the use of keys is not written down yet");
+            tracing::debug!(%error, "cannot record the use of access keys yet");
         }
     }
 }

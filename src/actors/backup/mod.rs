@@ -168,7 +168,7 @@ impl Backups {
                 match self.run_command(&path).await {
                     Ok(()) => self.update(|record| record.attempt_error = None),
                     Err(error) => {
-                        self.failed("a backup was not handed on", error);
+                        self.failed("backup.command failed", error);
                         waiting = Some(path);
                     }
                 }
@@ -234,7 +234,7 @@ impl Backups {
 
     fn failed(&self, what: &str, error: String) {
         self.metrics.backup_failed();
-        tracing::error!(%error, "{what}; it is tried again within a minute");
+        tracing::error!(%error, "{what}; retrying within a minute");
         self.update(|record| record.attempt_error = Some(error));
     }
 
@@ -275,7 +275,7 @@ impl Backups {
             Ok(Ok(status)) if status.success() => {
                 self.on_disk(|files| files.set_pending(false)).await
             }
-            Ok(Ok(status)) => Err(format!("{name} ended with {status}")),
+            Ok(Ok(status)) => Err(format!("{name} failed with {status}")),
             Ok(Err(error)) => Err(format!("{name} cannot be run: {error}")),
             Err(_) => Err(format!("{name} was still running after {} s", time.as_secs())),
         }

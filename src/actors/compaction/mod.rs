@@ -109,7 +109,7 @@ fn on_tick(state: &mut CompactionActor) {
         match compact(&raft, revision).await {
             Ok(()) => tracing::info!(revision, for_space, "compacted the history"),
             Err(error) => {
-                tracing::debug!(revision, %error, "history is compacted at the next look")
+                tracing::debug!(revision, %error, "cannot compact the history; retrying")
             }
         }
         CompactionMessage::Compacted

@@ -175,7 +175,7 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
     let renewed = match renewed {
         Ok(OperationResponse::RenewLeases(renewed)) => Ok(renewed.ttl_seconds),
         Ok(_) => Err(RequestError::OutcomeUnknown {
-            reason: "the renewal was answered as another command".to_owned(),
+            reason: "unexpected response to a lease renewal".to_owned(),
         }),
         Err(error) => Err(error),
     };
@@ -224,7 +224,7 @@ async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
         raft.propose_internal(Operation::ExpireLease { id, deadline_ms }, deadline)
     });
     let failed = join_all(proposals).await.into_iter().find_map(Result::err);
-    failed.inspect(|error| tracing::debug!(%error, "a lease is ended at the next look")).is_none()
+    failed.inspect(|error| tracing::debug!(%error, "cannot expire a lease; retrying")).is_none()
 }
 
 /// The handle of the lease actor.

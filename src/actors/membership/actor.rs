@@ -148,7 +148,7 @@ async fn publish_until_done(MembershipArgs { context, own, exit, .. }: Membershi
             Err(PublishError::NotRecognised(reason)) => {
                 return exit.report(ExitReason::NotRecognised(reason));
             }
-            Err(error) => tracing::debug!(%error, "could not publish what this node is yet"),
+            Err(error) => tracing::debug!(%error, "cannot publish this node's registration yet"),
         }
         sleep(PUBLISH_PAUSE).await;
     }

@@ -49,7 +49,7 @@ pub(super) async fn propose(
     match context.raft.propose_internal(Operation::Cluster(operation), deadline).await? {
         OperationResponse::Cluster(response) => Ok(response),
         _ => Err(RequestError::OutcomeUnknown {
-            reason: "the state machine answered something else".to_owned(),
+            reason: "unexpected response from the state machine".to_owned(),
         }),
     }
 }

@@ -60,7 +60,7 @@ impl MembershipHandle {
             RequestError::Invalid { reason }
         })?;
         peer.rates(peer.quick_limit()).await.map_err(|error: PeerCallError| {
-            let reason = format!("member {node_id} does not answer: {error}");
+            let reason = format!("member {node_id} does not respond: {error}");
             RequestError::Unavailable { reason }
         })
     }

@@ -13,6 +13,6 @@ pub enum ConsensusError {
     #[error("{}", crate::actors::ExitReason::Removed)]
     Removed,
     /// The initial membership was rejected.
-    #[error("the cluster could not be initialised: {0}")]
+    #[error("the cluster could not be bootstrapped: {0}")]
     Initialize(String),
 }

@@ -84,7 +84,7 @@ impl Downloads {
     /// Returns a snapshot that a client opened.
     pub(super) fn opened(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
         self.raft.trust().check_gives()?;
-        self.get(digest).ok_or_else(|| unavailable("the snapshot is no longer open; open it"))
+        self.get(digest).ok_or_else(|| unavailable("the snapshot is no longer open; reopen it"))
     }
 
     /// Files and streams have separate limits, because a file is the fallback for a stream.
@@ -131,10 +131,10 @@ impl Downloads {
             return self.ready(file);
         }
         let applied = self.raft.applied_log_id();
-        let applied = applied.ok_or_else(|| unavailable("the node holds no data yet"))?;
+        let applied = applied.ok_or_else(|| unavailable("the node has no data yet"))?;
         let least = request.least_index.unwrap_or(applied.index);
         if least > applied.index {
-            return Err(unavailable("this node is behind the one that was asked first"));
+            return Err(unavailable("this node is behind the one that received the first request"));
         }
         let writing = Ok(SnapshotOpened::Writing { least_index: least });
         // An export can outlast any request, so the next request waits for the same one.
@@ -166,7 +166,7 @@ impl Downloads {
         let length = (file.size_bytes() - offset_bytes).min(SNAPSHOT_CHUNK_BYTES_MAX as u64);
         self.raft.outbox().rate_limiter().admit(length as usize).await;
         let admitted = self.pieces.acquire().await;
-        let _admitted = admitted.map_err(|_closed| unavailable("the node stops"))?;
+        let _admitted = admitted.map_err(|_closed| unavailable("the node is stopping"))?;
         let bytes = read_piece(&file, offset_bytes).await;
         let bytes = bytes.map_err(|error| unavailable(&error.to_string()))?;
         Ok(SnapshotPiece { checksum: crc32fast::hash(&bytes), bytes })

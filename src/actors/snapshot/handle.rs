@@ -96,7 +96,7 @@ impl SnapshotHandle {
         let outbox = self.context.raft.outbox();
         let export = match outbox.source_of(node) {
             Some(OpenSnapshot::Stream(export)) if export.head().id == request.id => export,
-            _ => return Err(unavailable("the snapshot is no longer open; open it")),
+            _ => return Err(unavailable("the snapshot is no longer open; reopen it")),
         };
         let piece = outbox.piece(node, &export, request.from).await;
         let piece = piece.map_err(|error| unavailable(&error.to_string()))?;

@@ -163,7 +163,7 @@ impl SeedingTask {
                 Err(AttemptError::Final(failure)) => return Err(failure),
                 Err(AttemptError::Transient(reason)) => reason,
             };
-            tracing::debug!(reason, "giving a snapshot is tried again");
+            tracing::debug!(reason, "cannot send a snapshot yet; retrying");
             // Time spent exporting a snapshot does not count as a stall of the target.
             let seen_now = (self.exports, self.report.borrow().sent_bytes);
             if seen_now != seen {
@@ -277,7 +277,7 @@ impl SeedingTask {
         match self.raft.continues(held).await {
             Ok(()) => Some(held),
             Err(gap) => {
-                tracing::debug!(%gap, "what the target holds is of no use");
+                tracing::debug!(%gap, "the log does not continue the target's state");
                 None
             }
         }

@@ -88,7 +88,7 @@ async fn feed(raft: RaftHandle, hub: WatchHub) {
         if hub.wants(settled)
             && let Err(error) = feed_once(&raft, &hub, settled).await
         {
-            tracing::debug!(%error, "watches wait for a state that can be read");
+            tracing::debug!(%error, "cannot read the state for watches; retrying");
             sleep(RETRY_PAUSE).await;
             applied.mark_changed();
         }

@@ -39,13 +39,13 @@ pub(super) enum FetchError {
     #[error(transparent)]
     Peer(#[from] PeerCallError),
     /// The peer's state ends before this node's log begins.
-    #[error("it has applied entry {applied}, this node's log begins after {least}")]
+    #[error("it has applied entry {applied}, but this node's log begins after {least}")]
     Behind { applied: u64, least: u64 },
     /// The received data does not match its checksums.
-    #[error("what it sends arrives damaged")]
+    #[error("its snapshot arrives corrupt")]
     Corrupt,
     /// The peer's state differs from that of the other members.
-    #[error("other members held another state after its last entry")]
+    #[error("its state hash differs from that of other members")]
     Contradicted,
     /// The peer did not finish writing a snapshot.
     #[error("it does not finish writing a snapshot")]
@@ -139,7 +139,7 @@ async fn fetch_file(
 /// Removes the received files.
 fn discard(directory: &DataDir) {
     if let Err(error) = parts::remove_all(&directory.incoming_path()) {
-        tracing::debug!(%error, "what was received is removed with the next snapshot");
+        tracing::debug!(%error, "cannot remove the received files until the next snapshot");
     }
 }
 

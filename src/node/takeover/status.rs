@@ -65,7 +65,7 @@ impl Status {
             Some(match peer.report.as_ref()? {
                 Err(reason) => format!("; {reason}"),
                 Ok(None) => format!("; {address} runs etcd"),
-                Ok(Some(Report::Converting)) => format!("; {address} converts its data"),
+                Ok(Some(Report::Converting)) => format!("; {address} is converting its data"),
                 Ok(Some(report)) if cluster_of(report) == cluster_of(&self.own) => String::new(),
                 Ok(Some(_)) => format!("; {address} belongs to another cluster"),
             })

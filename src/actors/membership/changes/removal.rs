@@ -88,7 +88,7 @@ fn notify_removed(context: &MembershipContext, before: &MembershipView, node: No
     let peer = members.connection(node, &address.peer_addr, Lane::Control);
     context.tasks.run_job("notify-removed", async move {
         if let Err(error) = peer.check_standing(NOTIFY_MAX).await {
-            tracing::debug!(node, %error, "a removed node was not told; it will ask");
+            tracing::debug!(node, %error, "cannot notify a removed node; it will check later");
         }
         members.forget_peer(node);
     });

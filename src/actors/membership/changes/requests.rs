@@ -100,8 +100,8 @@ async fn join(
         || node_registry.open_joins().any(|join| join.request.peer_addr == request.peer_addr);
     if context.announced_joins_only && !known && !was_announced() {
         return Err(refused(format!(
-            "this cluster takes only nodes that were announced: run 'chainfire member expect {}', \
-             then start the node again",
+            "this cluster accepts only announced nodes: run 'chainfire member expect {}', then \
+             start the node again",
             request.peer_addr
         )));
     }
@@ -164,7 +164,7 @@ async fn ticket(
     match propose(context, operation, deadline).await? {
         ClusterOperationResponse::Ticket(ticket) => Ok(ticket),
         ClusterOperationResponse::Done => Err(RequestError::OutcomeUnknown {
-            reason: "the state machine answered something else".to_owned(),
+            reason: "unexpected response from the state machine".to_owned(),
         }),
     }
 }
@@ -177,7 +177,10 @@ async fn add_waiting(
 ) -> Result<ClusterResponse, RequestError> {
     let join = open_join(&context.members.node_registry(), node)?;
     if !join.request.waits {
-        return Err(refused(format!("node {} is joining by itself already", join.node_id)));
+        return Err(refused(format!(
+            "node {} is already joining and does not need to be added",
+            join.node_id
+        )));
     }
     let operation = ClusterOperation::AddWaiting { join_id: join.join_id, target };
     propose(context, operation, deadline).await?;

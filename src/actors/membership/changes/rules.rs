@@ -38,16 +38,16 @@ pub(super) enum Refusal {
     Leaving(NodeId),
     #[error("a member cannot replace itself")]
     Itself,
-    #[error("member {new} votes already; remove {old} instead")]
+    #[error("member {new} is already a voter; remove {old} instead")]
     BothVote { old: NodeId, new: NodeId },
-    #[error("member {old} does not vote; promote {new} and remove {old} instead")]
+    #[error("member {old} is not a voter; promote {new} and remove {old} instead")]
     NeitherVotes { old: NodeId, new: NodeId },
     #[error(
         "member {old} is a learner and member {new} a voter; name the voter to remove first: \
          'chainfire member replace id:{new} id:{old}'"
     )]
     Reversed { old: NodeId, new: NodeId },
-    #[error("member {0} does not vote; promote it first")]
+    #[error("member {0} is not a voter; promote it first")]
     NotAVoter(NodeId),
     #[error("member {0} does not answer or is untrusted; see 'chainfire doctor'")]
     CannotLead(NodeId),

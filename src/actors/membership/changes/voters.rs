@@ -76,7 +76,7 @@ fn check_caught_up(view: &MembershipView, node: NodeId) -> Result<(), RequestErr
     }
     let Some(lag) = view.lag_of(node).filter(|_| view.leads) else {
         // A new leader learns the lag from the next heartbeat, so the caller should retry.
-        return Err(unavailable("it is not known yet how far the member is"));
+        return Err(unavailable("the member's progress is not known yet"));
     };
     Err(refused(format!(
         "member {node} lacks {lag} entries, more than {LAG_MAX}; wait until it has caught up"
@@ -90,7 +90,7 @@ pub(super) fn stable_view(context: &MembershipContext) -> Result<MembershipView,
         return Err(unavailable("this node does not lead"));
     }
     if view.is_joint() {
-        return Err(unavailable("a change of the membership is being completed"));
+        return Err(unavailable("a membership change is being completed"));
     }
     Ok(view)
 }
@@ -164,7 +164,9 @@ pub(super) async fn successor(
             return Ok(candidate);
         }
     }
-    Err(refused("no other voter is alive to lead; start or add one first".to_owned()))
+    Err(refused(
+        "no other voter is available to take over leadership; start or add one first".to_owned(),
+    ))
 }
 
 pub(super) fn refused(reason: String) -> RequestError {

@@ -113,7 +113,7 @@ impl Joins {
     /// Starts the current step of a join.
     fn begin(&mut self, join: &JoinRecord, failing: Option<Instant>, changes: &mut Changes) {
         let Some(step) = plan::step(join) else { return };
-        tracing::debug!(join = join.join_id, node = join.node_id, ?step, "a step of a join begins");
+        tracing::debug!(join = join.join_id, node = join.node_id, ?step, "starting a join step");
         self.attempts += 1;
         let (number, cancelled) = (self.attempts, CancellationToken::new());
         let report = self.reporter(join.join_id, number);
@@ -193,7 +193,7 @@ impl Joins {
         let join = attempt.join.clone();
         if let Outcome::Failed { reason } | Outcome::PermanentFailure { reason } = &outcome {
             attempt.failing.get_or_insert_with(Instant::now);
-            tracing::info!(join = join_id, node = join.node_id, reason, "a step of a join failed");
+            tracing::info!(join = join_id, node = join.node_id, reason, "a join step failed");
         }
         let next = plan::next(
             &join,

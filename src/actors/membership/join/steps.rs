@@ -162,7 +162,7 @@ impl MembershipContext {
         }
         // An unreachable node finds out from its next membership check.
         if let Err(error) = self.snapshot.abandon_preseed(&target_of(join)).await {
-            tracing::debug!(node = join.node_id, %error, "could not tell the node to discard");
+            tracing::debug!(node = join.node_id, %error, "cannot cancel the node's transfer");
         }
         Outcome::Undone
     }

@@ -236,7 +236,7 @@ impl Election {
 
     async fn campaign(&self, server: &ServerMetrics) {
         if let Some((leader, vote)) = followed(server, self.engine.node().node_id) {
-            tracing::info!(leader, "the leader is not heard; asking whether others hear it");
+            tracing::info!(leader, "the leader is silent; requesting pre-votes");
             self.expire_lease(vote, leader).await;
         }
         // As in `expire_lease`.

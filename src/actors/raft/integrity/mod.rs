@@ -181,8 +181,8 @@ impl Integrity {
             Verdict::NoMajority => tracing::error!(
                 index,
                 ?hashes,
-                "the members' states differ and no majority holds one of them; none is replaced: \
-                 compare them and remove the members that are wrong"
+                "the members' states differ and no majority agrees, so none is repaired; compare \
+                 them and remove the members that are wrong"
             ),
             Verdict::Differ(nodes) => {
                 tracing::error!(index, ?nodes, ?hashes, "states differ from the majority's");

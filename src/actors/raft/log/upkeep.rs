@@ -31,7 +31,7 @@ impl RaftSnapshots {
             if bytes >= state.space(0).budget.writable / 2 {
                 tracing::warn!(
                     bytes,
-                    "the conversion of the log waits for twice this much free space"
+                    "the conversion of the log needs twice this much free space; waiting"
                 );
             } else if let Err(error) = log.convert() {
                 tracing::warn!(%error, "cannot start the conversion of the log; will retry");

@@ -436,7 +436,7 @@ fn pipelined_outcome(
 ) -> Rpc<StreamAppendResult<TypeConfig>> {
     match outcome {
         Ok(Err(StreamAppendError::Conflict(_))) => {
-            let reason = "an append overtook the one before; it is sent again".to_owned();
+            let reason = "an append arrived out of order; resending it".to_owned();
             Err(RPCError::Network(NetworkError::from_string(reason)))
         }
         outcome => outcome,

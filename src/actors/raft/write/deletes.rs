@@ -92,7 +92,7 @@ impl Writes {
         let write = ForwardedWrite::of_cluster(Operation::ContinueDelete { revision, keys });
         let started = Instant::now();
         if let Err(error) = self.propose_local(write, started + STEP_MAX).await {
-            tracing::debug!(revision, %error, "a step of a delete is proposed again");
+            tracing::debug!(revision, %error, "a delete step failed; retrying");
             return false;
         }
         crate::failpoint::crash_point("delete.after_step");
@@ -145,7 +145,9 @@ impl Writes {
             match known.find(revision) {
                 Some(staged) => deleted = staged.deleted,
                 None if is_applied => {
-                    let reason = format!("the delete at revision {revision} is done; ask again");
+                    let reason = format!(
+                        "the delete at revision {revision} has finished; retry to get its result"
+                    );
                     return Err(RequestError::OutcomeUnknown { reason });
                 }
                 None => {}

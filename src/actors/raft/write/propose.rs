@@ -91,7 +91,7 @@ impl Writes {
         let pending = self.proposals.begin(bytes);
         let may_take_long = write.operation.may_take_long();
         let Some(outcome) = self.queue.push(command, may_take_long) else {
-            return Attempt::NotTaken("consensus takes no more writes".to_owned());
+            return Attempt::NotTaken("consensus is not accepting writes".to_owned());
         };
         let written = committed(outcome, pending);
         let began = clock::monotonic();
@@ -195,7 +195,7 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> Attempt {
             Attempt::NotTaken("this node does not lead".to_owned())
         }
         ClientWriteError::LogEntryDiscarded(_) => {
-            unknown("leadership changed while the write was under way")
+            unknown("leadership changed while the write was in flight")
         }
         // The other errors belong to membership changes. If one occurs anyway, the write may be in
         // the log.
