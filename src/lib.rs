@@ -154,6 +154,8 @@ pub mod storage;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod telemetry;
+#[doc(hidden)]
+pub mod wait;
 
 /// The README's example compiles.
 #[cfg(doctest)]

@@ -1,11 +1,8 @@
 //! What clients see of a whole node through its port: every call, every check at the door, and
 //! how the node takes bad company.
-#![cfg(feature = "server")]
 
-use std::future::Future;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use chainfire::auth::credentials::ROOT_CREDENTIALS_FILE;
@@ -20,15 +17,9 @@ use chainfire::types::{
     NodeRole, Operation, OperationError, OperationResponse, PeerAddress, PutRequest, RangeRequest,
     RequestError, RequestId, TxnOperation, TxnOperationResponse, TxnRequest,
 };
+use chainfire::wait::{WAIT_MAX, soon};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
-
-const PATIENCE: Duration = Duration::from_secs(30);
-
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("this takes no time unless it is broken")
-}
 
 struct Store {
     node: Node,
@@ -71,7 +62,7 @@ impl Store {
         let sequence = self.sequence;
         let request_id = request_id(sequence, sequence);
         let request = WriteRequest { request_id, operation };
-        let call = self.connection.client.write(call_context(PATIENCE), request);
+        let call = self.connection.client.write(call_context(WAIT_MAX), request);
         soon(call).await.expect("an answer")
     }
 
@@ -88,7 +79,7 @@ impl Store {
         &self,
         request: RangeRequest,
     ) -> Result<chainfire::types::RangeResponse, RequestError> {
-        let call = self.connection.client.range(call_context(PATIENCE), request);
+        let call = self.connection.client.range(call_context(WAIT_MAX), request);
         soon(call).await.expect("an answer")
     }
 
@@ -96,7 +87,7 @@ impl Store {
         &self,
         request: TxnRequest,
     ) -> Result<chainfire::types::TxnResponse, RequestError> {
-        let call = self.connection.client.read_txn(call_context(PATIENCE), request, false);
+        let call = self.connection.client.read_txn(call_context(WAIT_MAX), request, false);
         soon(call).await.expect("an answer")
     }
 }
@@ -181,7 +172,7 @@ async fn a_transaction_that_only_reads_needs_no_log_and_one_that_writes_is_sent_
     }];
     let success = vec![TxnOperation::Range(single("a"))];
     let request = TxnRequest { compares: compares.clone(), success, failure: Vec::new() };
-    let before = store.connection.client.status(call_context(PATIENCE)).await;
+    let before = store.connection.client.status(call_context(WAIT_MAX)).await;
     let response = store.read_txn(request).await.expect("read");
     assert!(response.succeeded);
     let TxnOperationResponse::Range(read) = &response.responses[0] else { panic!("{response:?}") };
@@ -191,7 +182,7 @@ async fn a_transaction_that_only_reads_needs_no_log_and_one_that_writes_is_sent_
         ..TxnRequest::default()
     };
     assert_eq!(store.read_txn(over_many).await.expect("read").responses.len(), 1);
-    let after = store.connection.client.status(call_context(PATIENCE)).await;
+    let after = store.connection.client.status(call_context(WAIT_MAX)).await;
     let index = |status: Result<Result<chainfire::types::NodeStatus, _>, _>| {
         status
             .expect("an answer")
@@ -240,7 +231,7 @@ async fn nonsense_is_refused_at_the_door_by_name() {
     assert!(matches!(error, RequestError::Invalid { .. }), "{error}");
     let request_id = request_id(1, 2);
     let request = WriteRequest { request_id, operation: put(b"k".to_vec()) };
-    let response = store.connection.client.write(call_context(PATIENCE), request).await;
+    let response = store.connection.client.write(call_context(WAIT_MAX), request).await;
     let error = response.expect("an answer").expect_err("a broken id");
     assert!(matches!(error, RequestError::Invalid { .. }), "{error}");
     let future = RangeRequest { revision: 1_000, ..single("k") };
@@ -254,13 +245,13 @@ async fn a_node_says_who_it_is_and_who_is_a_member() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
     let client = &store.connection.client;
-    let status = client.status(call_context(PATIENCE)).await.expect("an answer").expect("status");
+    let status = client.status(call_context(WAIT_MAX)).await.expect("an answer").expect("status");
     assert_eq!(status.cluster_id, store.connection.identity.cluster_id);
     assert_eq!(status.node_id, store.connection.identity.node_id);
     assert_eq!((status.role, status.leader_id), (NodeRole::Leader, Some(status.node_id)));
     assert!(status.revision >= revision);
     let members =
-        client.members(call_context(PATIENCE)).await.expect("an answer").expect("members");
+        client.members(call_context(WAIT_MAX)).await.expect("an answer").expect("members");
     assert_eq!(members.len(), 1);
     assert_eq!((members[0].id, members[0].role), (status.node_id, MemberRole::Voter));
     store.node.shutdown().await;
@@ -278,8 +269,8 @@ async fn the_status_is_never_older_than_an_acknowledged_write() {
             let value = Bytes::from(vec![0; 40_000]);
             let put = PutRequest { key: "a".into(), value, ..PutRequest::default() };
             let request = WriteRequest { request_id, operation: Operation::Put(put) };
-            let written = client.write(call_context(PATIENCE), request).await.expect("an answer");
-            let status = client.status(call_context(PATIENCE)).await.expect("an answer");
+            let written = client.write(call_context(WAIT_MAX), request).await.expect("an answer");
+            let status = client.status(call_context(WAIT_MAX)).await.expect("an answer");
             assert!(status.expect("status").revision >= written.expect("written").revision());
         }
     });

@@ -1,6 +1,6 @@
 //! What must be let in.
 
-use crate::support::{Draft, HOST, KEY, NOW, Node, at, presigned};
+use crate::auth::support::{Draft, HOST, KEY, NOW, Node, at, presigned};
 
 const DAY: u64 = 86_400;
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-use crate::support::{Draft, Node};
+use crate::auth::support::{Draft, Node};
 
 fn draft() -> Draft {
     Draft::new("PUT", "/v1/keys/a%20b?c=3&a=1&b=2&a-b=%2F", b"value")

@@ -13,7 +13,7 @@ use chainfire::auth::{Part, Presign, aws_uri_encode};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::support::{Draft, HOST, KEY, NOW, Node, Request, SECRET, at};
+use crate::auth::support::{Draft, HOST, KEY, NOW, Node, Request, SECRET, at};
 
 const REQUESTS: u32 = 100_000;
 const SEED: u64 = 20_261_124;

@@ -2,7 +2,7 @@
 
 use chainfire::auth::AuthError;
 
-use crate::support::{Draft, INACTIVE, NOW, Node, Request, at, presigned};
+use crate::auth::support::{Draft, INACTIVE, NOW, Node, Request, at, presigned};
 
 const MALFORMED: &str = "AuthorizationHeaderMalformed";
 const QUERY: &str = "AuthorizationQueryParametersError";
@@ -83,7 +83,7 @@ fn an_unknown_an_inactive_and_a_wrong_key_cannot_be_told_apart() {
     let errors = [
         of("CFNOBODY00000001", "any"),
         of(INACTIVE, "its own secret"),
-        of(crate::support::KEY, "wrong"),
+        of(crate::auth::support::KEY, "wrong"),
         of("CFNOBODY00000001", ""),
     ];
     for error in errors {
@@ -199,7 +199,11 @@ fn hosts_that_are_not_ours() {
     refused(vec![
         ("another node", host("127.0.0.1:4613"), "AccessDenied"),
         ("no port", host("127.0.0.1"), "AccessDenied"),
-        ("forwarded", host("evil").add("x-forwarded-host", crate::support::HOST), "AccessDenied"),
+        (
+            "forwarded",
+            host("evil").add("x-forwarded-host", crate::auth::support::HOST),
+            "AccessDenied",
+        ),
         (
             "changed",
             {

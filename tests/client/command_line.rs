@@ -7,7 +7,7 @@ use chainfire::types::RequestError;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-use crate::fake::{Cluster, Fault, Node};
+use crate::client::fake::{Cluster, Fault, Node};
 
 /// Runs the binary with `input` on its standard input.
 async fn run(node: &Node, arguments: &[&str], input: &str) -> Output {

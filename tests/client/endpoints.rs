@@ -5,8 +5,8 @@ use std::time::Duration;
 use chainfire::client::Client;
 use chainfire::clock;
 
-use crate::fake::{Cluster, Fault, Node};
-use crate::{client_of, no_leader};
+use crate::client::fake::{Cluster, Fault, Node};
+use crate::client::{client_of, no_leader};
 
 #[tokio::test]
 async fn a_cut_connection_is_opened_again() {

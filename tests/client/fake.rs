@@ -1,8 +1,6 @@
 //! A cluster in a few lines: the sessions of the state machine in memory, and nodes on real
 //! sockets that fail on command.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,6 +17,7 @@ use chainfire::types::{
     OperationResponse, PutResponse, RangeRequest, RangeResponse, RequestError, RequestId, SpaceUse,
     StartClaim, TxnResponse,
 };
+use chainfire::wait::eventually;
 use futures_util::StreamExt;
 use tarpc::ServerError;
 use tarpc::server::{BaseChannel, Channel};
@@ -189,7 +188,6 @@ struct Inner {
     shared_calls: AtomicUsize,
     connections: Mutex<HashSet<u64>>,
     cut: Notify,
-    changed: Notify,
 }
 
 impl Drop for Node {
@@ -218,7 +216,6 @@ impl Node {
             shared_calls: AtomicUsize::new(0),
             connections: Mutex::default(),
             cut: Notify::new(),
-            changed: Notify::new(),
         });
         let task = tokio::spawn(listen(listener, Arc::clone(&inner))).abort_handle();
         Self { address, inner, task }
@@ -266,16 +263,7 @@ impl Node {
 
     /// Returns when `holds` does.
     pub(crate) async fn wait_until(&self, holds: impl Fn(&Self) -> bool) {
-        let wait = async {
-            loop {
-                let changed = self.inner.changed.notified();
-                if holds(self) {
-                    return;
-                }
-                changed.await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(20), wait).await.expect("the condition holds");
+        eventually("the fake node's state", async || holds(self)).await;
     }
 }
 
@@ -310,14 +298,12 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
         tokio::spawn(handler);
     });
     node.connections.lock().unwrap().insert(number);
-    node.changed.notify_waiters();
     tokio::select! {
         () = run => {}
         () = cut.notified() => {}
         () = cut_all => {}
     }
     node.connections.lock().unwrap().remove(&number);
-    node.changed.notify_waiters();
 }
 
 #[derive(Clone)]
@@ -334,7 +320,6 @@ impl Service {
     ) -> Result<T, RequestError> {
         let next = self.node.faults.lock().unwrap().pop_front();
         let fault = next.or_else(|| self.node.for_ever.lock().unwrap().clone());
-        self.node.changed.notify_waiters();
         match fault {
             None => return work(),
             Some(Fault::Refuse(error)) => return Err(error),

@@ -4,8 +4,8 @@ use chainfire::client::{Error, Failure};
 use chainfire::types::{SortOrder, SortTarget};
 use futures_util::{StreamExt, TryStreamExt};
 
-use crate::client_of;
-use crate::fake::{Cluster, Node};
+use crate::client::client_of;
+use crate::client::fake::{Cluster, Node};
 
 #[tokio::test]
 async fn pages_show_one_moment_of_a_changing_store() {

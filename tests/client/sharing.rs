@@ -7,8 +7,8 @@ use chainfire::types::OperationError;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::client_of;
-use crate::fake::{Cluster, Fault, Node};
+use crate::client::client_of;
+use crate::client::fake::{Cluster, Fault, Node};
 
 /// More than one call brings.
 const MANY: usize = 70;
@@ -81,7 +81,6 @@ async fn a_request_that_is_dropped_takes_no_other_with_it() {
 }
 
 #[tokio::test]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_runtime_that_ends_holds_up_no_request_of_another() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;

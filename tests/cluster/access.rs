@@ -14,11 +14,10 @@ use chainfire::types::{
     Operation, OperationError, OperationResponse, Permission, PermissionKind, PutRequest,
     RequestError, RequestId,
 };
+use chainfire::wait::{WAIT_MAX, eventually};
 use futures_util::future::join_all;
 
-use crate::harness::{
-    Cluster, Load, PATIENCE, chainfire, eventually, root_credentials, root_credentials_file,
-};
+use crate::cluster::harness::{Cluster, Load, chainfire, root_credentials, root_credentials_file};
 
 fn client_as(cluster: &Cluster, credentials: &Credentials, timeout: Duration) -> Client {
     let client = Client::builder()
@@ -30,7 +29,7 @@ fn client_as(cluster: &Cluster, credentials: &Credentials, timeout: Duration) ->
 }
 
 fn root(cluster: &Cluster) -> Client {
-    client_as(cluster, &root_credentials(), PATIENCE)
+    client_as(cluster, &root_credentials(), WAIT_MAX)
 }
 
 async fn new_key(root: &Client, user: &str) -> Credentials {
@@ -95,7 +94,7 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
     let cluster = Cluster::of_one();
     let root = root(&cluster);
     root.put("secret", "s3cr3t").await.expect("root may do everything");
-    let ann = client_as(&cluster, &add_user(&root, "ann").await, PATIENCE);
+    let ann = client_as(&cluster, &add_user(&root, "ann").await, WAIT_MAX);
 
     ann.put("ann/1", "v").await.expect("her own");
     assert!(ann.get("ann/1").await.expect("her own").is_some());
@@ -138,7 +137,7 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
 async fn what_is_forbidden_concerns_no_other_request_that_is_made_with_it() {
     let cluster = Cluster::start(1);
     let key = add_user(&root(&cluster), "ann").await;
-    let ann = client_as(&cluster, &key, PATIENCE);
+    let ann = client_as(&cluster, &key, WAIT_MAX);
     let place = |number: usize| match number % 4 {
         0 => format!("bob/{number}"),
         _ => format!("ann/{number}"),
@@ -176,7 +175,6 @@ async fn a_key_that_is_deactivated_stops_at_once_also_where_it_is_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_key_that_is_deactivated_stops_on_every_node() {
     let cluster = Cluster::start(3);
     let root = root(&cluster);
@@ -184,7 +182,7 @@ async fn a_key_that_is_deactivated_stops_on_every_node() {
     cluster.wait_converged().await;
     for node in &cluster.nodes {
         let at = Client::builder().endpoints([node.client.to_string()]).credentials(&credentials);
-        let ann = at.follow_leader(false).timeout(PATIENCE).build().expect("an address");
+        let ann = at.follow_leader(false).timeout(WAIT_MAX).build().expect("an address");
         eventually("every node knows the key", async || ann.get("ann/1").await.ok()).await;
         tokio::spawn(async move { while ann.get("ann/1").await.is_ok() {} });
     }
@@ -200,14 +198,14 @@ async fn keys_are_rotated_under_load_without_a_failure() {
     let cluster = Cluster::of_one();
     let root = root(&cluster);
     let old = add_user(&root, "ann").await;
-    let load = Load::start(&client_as(&cluster, &old, PATIENCE), "ann/old", 8);
+    let load = Load::start(&client_as(&cluster, &old, WAIT_MAX), "ann/old", 8);
     load.wait_for_more(50).await;
     let new = new_key(&root, "ann").await;
     let third = root.access().create_key("ann").await;
     let refused = third.as_ref().err().and_then(Error::operation);
     let too_many = matches!(refused, Some(OperationError::Access(AccessError::TooManyKeys { .. })));
     assert!(too_many, "two keys at most");
-    let next = Load::start(&client_as(&cluster, &new, PATIENCE), "ann/new", 8);
+    let next = Load::start(&client_as(&cluster, &new, WAIT_MAX), "ann/new", 8);
     next.wait_for_more(50).await;
     let written = load.finish().await;
     assert_eq!((written.failed.len(), written.unknown.len()), (0, 0), "{:?}", written.failed);
@@ -230,7 +228,7 @@ async fn root_can_be_disabled_once_there_is_another_administrator() {
     change(&root, AccessOperation::AddUser { name: "ann".into() }).await;
     let (user, role) = ("ann".to_owned(), ROOT.to_owned());
     change(&root, AccessOperation::GrantRole { user, role }).await;
-    let ann = client_as(&cluster, &new_key(&root, "ann").await, PATIENCE);
+    let ann = client_as(&cluster, &new_key(&root, "ann").await, WAIT_MAX);
     change(&ann, disable).await;
     let refused = ann.access().remove_user("ann").await;
     let refused = refused.expect_err("nobody would be left");
@@ -294,7 +292,7 @@ async fn a_key_that_is_asked_for_twice_is_made_once_and_told_once() {
     let options = ConnectOptions { credentials: signer, ..ConnectOptions::default() };
     let connection = connect_store(&cluster.endpoints(), &options).await.expect("let in");
     let ask = async |request| {
-        let response = connection.client.access(call_context(PATIENCE), request).await;
+        let response = connection.client.access(call_context(WAIT_MAX), request).await;
         response.expect("the node answers")
     };
     let request_id = first_of_client_7();
@@ -321,7 +319,7 @@ async fn a_key_that_is_asked_for_twice_is_made_once_and_told_once() {
     let sealed = AccessRequest::Change { request_id, operation: operation.clone() };
     assert!(matches!(ask(sealed).await, Err(RequestError::Invalid { .. })));
     let write = WriteRequest { request_id, operation: Operation::Access(operation) };
-    let response = connection.client.write(call_context(PATIENCE), write).await;
+    let response = connection.client.write(call_context(WAIT_MAX), write).await;
     assert!(matches!(response.expect("the node answers"), Err(RequestError::Invalid { .. })));
 }
 
@@ -337,7 +335,7 @@ async fn a_key_ends_on_its_day_and_counts_only_in_its_networks() {
             secret_access_key: SecretKey::new(key.secret_access_key),
             cluster_name: key.cluster_name,
         };
-        let ann = client_as(&cluster, &credentials, PATIENCE);
+        let ann = client_as(&cluster, &credentials, WAIT_MAX);
         let outcome = ann.put("ann/1", "v").await.map(|_| ()).map_err(|error| error.to_string());
         let id = key.access_key_id;
         change(&root, AccessOperation::RemoveKey { id }).await;
@@ -392,7 +390,7 @@ async fn nobody_is_given_the_answer_to_another_users_write() {
         let credentials = Some(Arc::new(credentials.signer(CLIENT_SERVICE)));
         let options = ConnectOptions { credentials, ..ConnectOptions::default() };
         let connection = connect_store(&cluster.endpoints(), &options).await.expect("let in");
-        let response = connection.client.write(call_context(PATIENCE), put(key)).await;
+        let response = connection.client.write(call_context(WAIT_MAX), put(key)).await;
         let Ok(Ok(OperationResponse::Put(response))) = response else { panic!("{response:?}") };
         previous.push(response.prev_kv.map(|pair| pair.value));
     }

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use crate::harness::{Cluster, Load, Node, Proxy, eventually, free_address};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, Load, Node, Proxy, free_address};
 
 async fn update(cluster: &Cluster, place: usize, to: SocketAddr) {
     let name = &cluster.nodes[place].name;
@@ -103,7 +105,7 @@ async fn a_copy_at_the_updated_address_is_refused_while_the_original_runs() {
     all_serve(&cluster).await;
     let (original, directory) = (&cluster.nodes[follower], cluster.directory().join("copy"));
     original.pause();
-    crate::filled_by_hand::copy(&original.data_dir, &directory.join(&original.name));
+    crate::cluster::filled_by_hand::copy(&original.data_dir, &directory.join(&original.name));
     original.resume();
     let mut copy = Node::new(&original.name, &directory);
     copy.peer = to;

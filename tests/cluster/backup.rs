@@ -10,9 +10,10 @@ use std::path::Path;
 
 use chainfire::client::SnapshotOpened;
 use chainfire::types::KeyValue;
+use chainfire::wait::eventually;
 
-use crate::harness::{Cluster, Load, Node, chainfire, cluster_key_file, dump, eventually};
-use crate::join::put_all;
+use crate::cluster::harness::{Cluster, Load, Node, chainfire, cluster_key_file, dump};
+use crate::cluster::join::put_all;
 
 /// How far the revision of a restored cluster is moved up.
 const BUMPED: u64 = 1_000_000_000;
@@ -501,11 +502,11 @@ async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 1048576\n");
     cluster.start_all();
-    crate::etcd_streams::fill(&cluster.client(), 16, 500_000).await;
+    crate::cluster::etcd_streams::fill(&cluster.client(), 16, 500_000).await;
     let (endpoint, file) = (cluster.endpoints(), cluster.directory().join("backup.snap"));
     let target = file.clone();
     let saved = chainfire::runtime::start_blocking(move || {
-        crate::harness::chainfire(&[
+        crate::cluster::harness::chainfire(&[
             "--endpoints",
             &endpoint,
             "--timeout",
@@ -535,7 +536,7 @@ async fn a_save_succeeds_when_the_rate_limit_delays_each_piece_beyond_one_attemp
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 300000\n");
     cluster.start_all();
-    crate::etcd_streams::fill(&cluster.client(), 3, 500_000).await;
+    crate::cluster::etcd_streams::fill(&cluster.client(), 3, 500_000).await;
     let file = cluster.directory().join("backup.snap");
     let summary = done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
     assert!(summary.contains("keys        3\n"), "{summary}");

@@ -1,7 +1,5 @@
 //! What is wrong, hostile or too large: a clear line for whoever sent it, and nobody else notices.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 mod endless;
 
 use std::fs;
@@ -11,9 +9,10 @@ use std::process::Output;
 use std::time::Duration;
 
 use chainfire::client::{Step, Txn};
+use chainfire::wait::WAIT_MAX;
 use rand::{Rng as _, RngExt as _, SeedableRng};
 
-use crate::harness::{Cluster, Load, Node, PATIENCE, chainfire, chainfire_with_input};
+use crate::cluster::harness::{Cluster, Load, Node, chainfire, chainfire_with_input};
 
 /// What a node may grow by while it is fed rubbish: its ordinary buffers, and nothing that an
 /// announced length decides.
@@ -136,7 +135,7 @@ fn a_port_in_use_and_a_directory_that_cannot_be_are_refused() {
 /// Sends bytes and reads until the node hangs up or patience ends; answers whether it hung up.
 fn hangs_up_on(address: SocketAddr, bytes: &[u8]) -> bool {
     let mut stream = TcpStream::connect(address).expect("the listener is there");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout is allowed");
+    stream.set_read_timeout(Some(WAIT_MAX)).expect("a timeout is allowed");
     // The node may hang up while we are still sending.
     let _ = stream.write_all(bytes);
     let mut sink = Vec::new();
@@ -211,7 +210,7 @@ async fn connections_that_say_nothing_are_closed_and_take_no_place() {
     cluster.client().put("key", "value").await.expect("others are served meanwhile");
     tokio::task::block_in_place(|| {
         for mut stream in silent {
-            stream.set_read_timeout(Some(PATIENCE)).expect("a timeout is allowed");
+            stream.set_read_timeout(Some(WAIT_MAX)).expect("a timeout is allowed");
             let mut sink = Vec::new();
             let ended = stream.read_to_end(&mut sink);
             let reset = std::io::ErrorKind::ConnectionReset;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::KeyRange;
+use chainfire::wait::eventually;
 
-use crate::harness::{Cluster, Holds, Load, chainfire, dump, eventually};
+use crate::cluster::harness::{Cluster, Holds, Load, chainfire, dump};
 
 /// Keys deleted at once: many steps.
 const KEYS: u64 = 20_000;
@@ -28,7 +29,6 @@ async fn count(client: &Client, prefix: &str, revision: u64) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_delete_of_many_keys_is_one_revision_and_goes_on_when_its_leader_dies() {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());

@@ -1,9 +1,10 @@
 //! Free room goes back to the disks of a cluster that is at work.
 
 use chainfire::types::KeyRange;
+use chainfire::wait::eventually;
 
-use crate::backup::done;
-use crate::harness::{Cluster, Load, dump, eventually};
+use crate::cluster::backup::done;
+use crate::cluster::harness::{Cluster, Load, dump};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_gives_room_back_while_it_serves() {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use chainfire::wait::eventually;
 use tokio::net::TcpStream;
 
-use crate::harness::{Cluster, Link, Load, Proxy, eventually};
+use crate::cluster::harness::{Cluster, Link, Load, Proxy};
 
 /// Half of the longest round trip that is promised with the default timings.
 const FAR: Duration = Duration::from_millis(125);

@@ -1,10 +1,11 @@
 //! What `doctor` reports about members and endpoints.
 
 use chainfire::types::JoinTarget;
+use chainfire::wait::eventually;
 
-use crate::backup::refused;
-use crate::distances::behind_proxies;
-use crate::harness::{Cluster, Link, chainfire, eventually, free_address};
+use crate::cluster::backup::refused;
+use crate::cluster::distances::behind_proxies;
+use crate::cluster::harness::{Cluster, Link, chainfire, free_address};
 
 /// Waits until one run of `doctor` has all these findings, each as `level: found`.
 pub(crate) async fn wait_found(endpoints: &str, expected: &[&str]) {

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chainfire::client::{Step, Txn};
+use chainfire::wait::eventually;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
-use crate::harness::{Cluster, chainfire, eventually};
+use crate::cluster::harness::{Cluster, chainfire};
 
 /// Runs a command that must succeed. Returns its output and its error output.
 fn run(cluster: &Cluster, arguments: &[&str]) -> (String, String) {

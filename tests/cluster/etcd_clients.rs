@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use chainfire::types::access::{KeyLimits, ROOT};
 
-use crate::harness::{Cluster, free_address, root_credentials};
+use crate::cluster::harness::{Cluster, free_address, root_credentials};
 
 /// Puts before the leader dies, and as many after it.
 const PUTS: usize = 100;

@@ -9,12 +9,13 @@ use chainfire::etcd::wire::etcdserverpb::*;
 use chainfire::etcd::wire::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, ProclaimRequest, ProclaimResponse,
 };
+use chainfire::wait::eventually;
 use tonic::Code;
 
-use crate::etcd_limits::put;
-use crate::harness::{chainfire, eventually, free_address};
-use crate::launch::{PROGRAM, Process};
-use crate::trouble::grpc::Etcd;
+use crate::cluster::etcd_limits::put;
+use crate::cluster::harness::{chainfire, free_address};
+use crate::cluster::trouble::grpc::Etcd;
+use crate::support::launch::{PROGRAM, Process};
 
 struct Member {
     name: &'static str,

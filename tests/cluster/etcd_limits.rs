@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Code, Streaming};
 
-use crate::harness::{Cluster, free_address};
-use crate::join::metric;
-use crate::trouble::grpc::{Etcd, next};
+use crate::cluster::harness::{Cluster, free_address};
+use crate::cluster::join::metric;
+use crate::cluster::trouble::grpc::{Etcd, next};
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 

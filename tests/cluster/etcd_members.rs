@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use chainfire::etcd::wire::etcdserverpb::*;
+use chainfire::wait::eventually;
 
-use crate::etcd_limits::put;
-use crate::harness::{cluster_key_file, command, eventually, free_address};
-use crate::launch::Process;
-use crate::trouble::grpc::Etcd;
+use crate::cluster::etcd_limits::put;
+use crate::cluster::harness::{cluster_key_file, command, free_address};
+use crate::cluster::trouble::grpc::Etcd;
+use crate::support::launch::Process;
 
 struct Host {
     name: &'static str,

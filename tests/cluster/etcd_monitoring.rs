@@ -1,9 +1,11 @@
 //! The probes and series that monitoring made for etcd reads.
 
-use crate::etcd_limits::{put, start};
-use crate::harness::{Node, eventually};
-use crate::http::get;
-use crate::join::metric;
+use chainfire::wait::eventually;
+
+use crate::cluster::etcd_limits::{put, start};
+use crate::cluster::harness::Node;
+use crate::cluster::http::get;
+use crate::cluster::join::metric;
 
 /// Returns whether a path answers 200, which must be the same on both ports.
 fn is_ok(node: &Node, path: &str) -> Option<bool> {
@@ -71,10 +73,10 @@ async fn a_full_node_is_unhealthy_unless_that_alarm_is_excluded() {
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
-    let mut cluster = crate::harness::Cluster::new(1);
-    let holds = crate::harness::Holds::new(cluster.directory());
+    let mut cluster = crate::cluster::harness::Cluster::new(1);
+    let holds = crate::cluster::harness::Holds::new(cluster.directory());
     let node = &mut cluster.nodes[0];
-    node.etcd = Some(crate::harness::free_address());
+    node.etcd = Some(crate::cluster::harness::free_address());
     holds.govern(node);
     holds.hold("publish.before_url");
     node.start();

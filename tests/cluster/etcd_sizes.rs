@@ -7,14 +7,15 @@ use chainfire::etcd::wire::etcdserverpb::response_op::Response;
 use chainfire::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use chainfire::etcd::wire::etcdserverpb::*;
 use chainfire::types::limits::KEY_BYTES_MAX;
+use chainfire::wait::eventually;
 use futures_util::future::join_all;
 use futures_util::stream;
 use tonic::{Code, Status, Streaming};
 
-use crate::etcd_limits::{put, start};
-use crate::harness::{eventually, last_for};
-use crate::join::metric;
-use crate::trouble::grpc::{Etcd, end, next};
+use crate::cluster::etcd_limits::{put, start};
+use crate::cluster::harness::last_for;
+use crate::cluster::join::metric;
+use crate::cluster::trouble::grpc::{Etcd, end, next};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const MANY_OPERATIONS: &str = "[etcd_api]\ntxn_operations_max = 4096\n";
@@ -134,7 +135,9 @@ async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_
     let pair = cluster.client().get(key).await.expect("read").expect("a pair");
     assert_eq!((pair.value.len(), pair.lease), (bytes, -7));
     let lease = |arguments: &[&str]| {
-        crate::backup::done(&[&["--endpoints", &cluster.endpoints(), "lease"], arguments].concat())
+        crate::cluster::backup::done(
+            &[&["--endpoints", &cluster.endpoints(), "lease"], arguments].concat(),
+        )
     };
     assert!(lease(&["list"]).contains("fffffffffffffff9"));
     lease(&["revoke", "fffffffffffffff9"]);

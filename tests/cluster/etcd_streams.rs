@@ -7,13 +7,14 @@ use std::net::TcpStream;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chainfire::client::Client;
 use chainfire::types::KeyRange;
+use chainfire::wait::WAIT_MAX;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, Node, PATIENCE, dump, free_address, root_credentials};
-use crate::join::metric;
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, Node, dump, free_address, root_credentials};
+use crate::cluster::join::metric;
 
 fn start(config: &str) -> Cluster {
     let mut cluster = Cluster::new(1);
@@ -36,7 +37,7 @@ pub async fn fill(client: &Client, keys: usize, value_bytes: usize) {
 /// Returns the lines of the response body. HTTP/1.0 avoids chunked encoding.
 fn post(node: &Node, token: &str, path: &str, body: &Value) -> impl Iterator<Item = Value> + use<> {
     let mut socket = TcpStream::connect(node.etcd.expect("a listener")).expect("connected");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
+    socket.set_read_timeout(Some(WAIT_MAX)).expect("a valid timeout");
     let length = body.to_string().len();
     let head = format!("Host: test\r\nAuthorization: {token}\r\nContent-Length: {length}");
     write!(socket, "POST {path} HTTP/1.0\r\n{head}\r\n\r\n{body}").expect("sent");

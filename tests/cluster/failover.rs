@@ -1,6 +1,8 @@
 //! A node dies under load: nothing that was acknowledged is lost, and the cluster goes on.
 
-use crate::harness::{Cluster, Load, chainfire, dump, eventually};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, Load, chainfire, dump};
 
 const WRITERS: usize = 16;
 

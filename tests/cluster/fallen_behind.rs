@@ -9,11 +9,12 @@ use std::fs;
 use std::time::Duration;
 
 use chainfire::client::Client;
+use chainfire::wait::eventually;
 #[cfg(debug_assertions)]
 use tokio::time::timeout;
 
-use crate::harness::{Cluster, Holds, Load, eventually};
-use crate::join::{check_equal, metric, put_all};
+use crate::cluster::harness::{Cluster, Holds, Load};
+use crate::cluster::join::{check_equal, metric, put_all};
 
 /// A log that is soon full.
 const SMALL_LOG: &str = "[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n";

@@ -6,8 +6,9 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::harness::PATIENCE;
-use crate::launch::{Process, after_shell};
+use chainfire::wait::WAIT_MAX;
+
+use crate::support::launch::{Process, after_shell};
 
 /// A node that a careless shell started, ready.
 fn start(data_dir: &Path) -> Process {
@@ -24,7 +25,7 @@ fn start(data_dir: &Path) -> Process {
 
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_MAX)).expect("a timeout");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("sent");
     let mut response = String::new();
@@ -72,7 +73,7 @@ fn metrics_and_probes_have_a_port_that_serves_nothing_else() {
 
 #[test]
 fn a_join_leaves_a_directory_of_somebody_else_as_it_is() {
-    let mut cluster = crate::harness::Cluster::of_one();
+    let mut cluster = crate::cluster::harness::Cluster::of_one();
     let place = cluster.add_joining("n2");
     let node = &mut cluster.nodes[place];
     fs::create_dir_all(node.data_dir.join("member/wal")).expect("made");

@@ -5,10 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use chainfire::types::{JoinPhase, JoinTarget};
+use chainfire::wait::eventually;
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, Node, cluster_key_file, eventually};
-use crate::join::{check_equal, join_of, metric, put_all};
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, Node, cluster_key_file};
+use crate::cluster::join::{check_equal, join_of, metric, put_all};
 
 const RECEIVED: &str = "chainfire_snapshot_received_bytes_total";
 const INSTALLED: &str = "chainfire_snapshots_total{kind=\"installed\"}";

@@ -3,8 +3,10 @@
 
 use std::fs;
 
-use crate::backup::{done, text};
-use crate::harness::{Cluster, Node, chainfire, eventually};
+use chainfire::wait::eventually;
+
+use crate::cluster::backup::{done, text};
+use crate::cluster::harness::{Cluster, Node, chainfire};
 
 /// Waits until the node's log has a line with all of these words.
 async fn wait_logged(node: &Node, words: &[&str]) {
@@ -29,7 +31,10 @@ async fn founders_wait_for_the_last_one_and_say_for_whom() {
     for place in [0, 1] {
         let node = &cluster.nodes[place];
         wait_logged(node, &["WARN", "every founder has answered", "n3"]).await;
-        assert_eq!(crate::http::get(node.http, "/livez").lines().next(), Some("HTTP/1.1 200 OK"));
+        assert_eq!(
+            crate::cluster::http::get(node.http, "/livez").lines().next(),
+            Some("HTTP/1.1 200 OK")
+        );
     }
     cluster.nodes[2].start();
     for node in &cluster.nodes {
@@ -123,7 +128,7 @@ async fn a_single_node_with_its_own_fresh_keys_founds_alone() {
 fn status_over_http(node: &Node, key: &str) -> String {
     let endpoint = node.http.to_string();
     let link = done(&["presign", key, "--http-endpoint", &endpoint]);
-    crate::http::follow(&link).lines().next().unwrap_or_default().to_owned()
+    crate::cluster::http::follow(&link).lines().next().unwrap_or_default().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,7 +142,7 @@ async fn whoever_asks_before_there_is_a_user_is_told_to_come_again_and_is_not_au
     let error = String::from_utf8_lossy(&put.stderr).into_owned();
     assert!(!put.status.success() && error.contains("not ready yet"), "{error}");
     assert_eq!(status_over_http(node, "key"), "HTTP/1.1 503 Service Unavailable");
-    let ready = crate::http::get(node.http, "/readyz");
+    let ready = crate::cluster::http::get(node.http, "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
     cluster.nodes[1].start();
     for node in &cluster.nodes {
@@ -157,12 +162,12 @@ async fn the_first_signed_requests_after_ready_are_served_over_rpc_and_over_http
         let cluster = Cluster::of_one();
         let node = &cluster.nodes[0];
         assert_eq!(status_over_http(node, "key"), "HTTP/1.1 404 Not Found", "let in, not there");
-        let ready = crate::http::get(node.http, "/readyz");
+        let ready = crate::cluster::http::get(node.http, "/readyz");
         assert!(ready.starts_with("HTTP/1.1 200"), "{ready}");
         // Without a retry: the handshake alone tells.
         let client = node.client.to_string();
         done(&["--endpoints", &client, "put", "key", "value"]);
-        let scrape = crate::http::get(node.http, "/metrics");
+        let scrape = crate::cluster::http::get(node.http, "/metrics");
         let refused = "chainfire_refused_connections_total{listener=\"client\"";
         let mut counters = scrape.lines().filter(|line| line.starts_with(refused));
         assert!(counters.all(|line| line.ends_with(" 0")), "nobody was turned away");

@@ -10,9 +10,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use chainfire::wait::eventually;
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, cluster_key_file, eventually, root_credentials_file};
+use crate::cluster::harness::{Cluster, Node, cluster_key_file, root_credentials_file};
 
 /// What a page shows after `$ `, with what it prints.
 #[derive(Default)]

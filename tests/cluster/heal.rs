@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 
 use chainfire::client::Client;
 use chainfire::types::KeyValue;
+use chainfire::wait::eventually;
 
-use crate::backup::{done, text};
-use crate::harness::{Cluster, Node, dump, eventually};
+use crate::cluster::backup::{done, text};
+use crate::cluster::harness::{Cluster, Node, dump};
 
 const KEYS: usize = 200;
 
@@ -290,7 +291,7 @@ async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
     let before = cluster.status_of(2).await.expect("it answers").applied_index;
     eventually("the log is purged", async || {
         cluster.client().put("key", vec![7; 100_000]).await.expect("written");
-        (crate::join::metric(&cluster.nodes[2], purged) > before as f64).then_some(())
+        (crate::cluster::join::metric(&cluster.nodes[2], purged) > before as f64).then_some(())
     })
     .await;
     assert!(cluster.nodes[2].terminate().success());

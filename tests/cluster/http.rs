@@ -3,7 +3,9 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use crate::harness::{Cluster, eventually};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::Cluster;
 
 /// The whole answer to a GET.
 pub fn get(address: SocketAddr, path: &str) -> String {

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::filled_by_hand::copy;
-use crate::harness::{Cluster, Node};
+use crate::cluster::filled_by_hand::copy;
+use crate::cluster::harness::{Cluster, Node};
 
 /// The exit code of a directory that is not the last one of its node.
 const NOT_THE_LAST: i32 = 14;

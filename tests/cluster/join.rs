@@ -6,8 +6,9 @@ use chainfire::auth::ClusterKey;
 use chainfire::client::Client;
 use chainfire::storage::Joining;
 use chainfire::types::{JoinPhase, JoinStatus, JoinTarget, MemberRole};
+use chainfire::wait::eventually;
 
-use crate::harness::{Cluster, Holds, Load, Node, chainfire, dump, eventually};
+use crate::cluster::harness::{Cluster, Holds, Load, Node, chainfire, dump};
 
 /// So slow that a snapshot of [`fill_slowly`] takes several seconds.
 const SLOW: &str = "[snapshot]\ntransfer_bytes_per_second = 1048576\n";
@@ -74,8 +75,8 @@ pub async fn check_equal(cluster: &Cluster) {
 
 /// The value of a series on a node's metrics; 0 when it is not there.
 pub fn metric(node: &Node, series: &str) -> f64 {
-    let scrape = crate::http::get(node.http, "/metrics");
-    crate::http::sample(&scrape, series).unwrap_or(0.0)
+    let scrape = crate::cluster::http::get(node.http, "/metrics");
+    crate::cluster::http::sample(&scrape, series).unwrap_or(0.0)
 }
 
 #[tokio::test(flavor = "multi_thread")]

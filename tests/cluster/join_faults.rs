@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use chainfire::client::Client;
 use chainfire::types::{JoinPhase, MemberRole};
+use chainfire::wait::eventually;
 use tokio::runtime::Handle;
 
-use crate::harness::{Cluster, Holds, Link, Load, Node, Proxy, eventually, last_for};
-use crate::join::{join_of, put_all};
+use crate::cluster::harness::{Cluster, Holds, Link, Load, Node, Proxy, last_for};
+use crate::cluster::join::{join_of, put_all};
 
 /// The phases in their order, and the places that lie in them.
 const PHASES: [(&str, &str); 7] = [
@@ -318,7 +319,6 @@ async fn a_join_survives_or_fails_by_name_when_the_targets_disk_is_full_in_every
 
 /// All phases at the same time, in clusters of their own: each takes as long as the freeze.
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_join_survives_a_frozen_target_in_every_phase() {
     let scenes = PHASES.map(|phase| {
         // A thread each: what waits for a process blocks it.

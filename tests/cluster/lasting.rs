@@ -4,12 +4,13 @@ use std::fs;
 use std::time::Duration;
 
 use chainfire::types::MemberRole;
+use chainfire::wait::{WAIT_MAX, eventually};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::distances::behind_proxies;
-use crate::harness::{Cluster, Holds, Link, dump, eventually};
-use crate::join::{metric, put_all};
+use crate::cluster::distances::behind_proxies;
+use crate::cluster::harness::{Cluster, Holds, Link, dump};
+use crate::cluster::join::{metric, put_all};
 
 /// Overwrites one key with `bytes` of random values in all.
 async fn overwrite(cluster: &Cluster, bytes: usize) {
@@ -272,7 +273,7 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     cluster.wait_converged().await;
     let mut seen = vec![];
     while seen.len() < written.len() {
-        let changes = tokio::time::timeout(crate::harness::PATIENCE, watch.next()).await;
+        let changes = tokio::time::timeout(WAIT_MAX, watch.next()).await;
         let events = changes.expect("in time").expect("it resumes").events;
         seen.extend(events.iter().map(|event| event.kv.mod_revision));
     }

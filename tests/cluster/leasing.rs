@@ -1,7 +1,5 @@
 //! Leases, and the locks and elections that are made of them.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::io::Read as _;
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,11 +7,10 @@ use std::time::Duration;
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::clock::monotonic;
 use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
+use chainfire::wait::{WAIT_MAX, eventually, soon};
 
-use crate::distances::behind_proxies;
-use crate::harness::{
-    Cluster, Link, PATIENCE, Proxy, chainfire, command, eventually, root_credentials,
-};
+use crate::cluster::distances::behind_proxies;
+use crate::cluster::harness::{Cluster, Link, Proxy, chainfire, command, root_credentials};
 
 /// The shortest time for which a lease is granted.
 const TTL: Duration = Duration::from_secs(2);
@@ -57,7 +54,7 @@ async fn a_lease_ends_with_its_keys_and_never_before_its_time() {
 async fn a_lease_does_not_name_keys_whose_delete_is_not_written_out() {
     let cluster = Cluster::of_one();
     let client = cluster.client();
-    let lease = client.leases().grant(PATIENCE).await.expect("the node serves").id;
+    let lease = client.leases().grant(WAIT_MAX).await.expect("the node serves").id;
     for part in 0..100 {
         let put = |number| {
             let key = format!("many/{part:02}/{number:02}").into();
@@ -94,13 +91,13 @@ async fn a_held_lease_lives_until_it_is_let_go_or_nobody_can_be_asked() {
     .await;
     let leader = cluster.leader().await;
     cluster.nodes[leader].restart();
-    crate::harness::last_for(ttl * 2).await;
+    crate::cluster::harness::last_for(ttl * 2).await;
     assert!(kept.is_held() && exists(&client, "kept").await);
 
     for node in &mut cluster.nodes {
         node.kill();
     }
-    tokio::time::timeout(PATIENCE, kept.lost()).await.expect("it learns that it is lost");
+    soon(kept.lost()).await;
     assert!(!kept.is_held());
 }
 
@@ -112,7 +109,7 @@ async fn a_lease_and_a_lock_are_held_although_their_grant_took_longer_than_their
     cluster.nodes[0].pause();
     let (lease, lock, ()) =
         tokio::join!(client.leases().hold(TTL), client.lock("jobs").ttl(TTL), async {
-            crate::harness::last_for(TTL + TTL / 4).await;
+            crate::cluster::harness::last_for(TTL + TTL / 4).await;
             cluster.nodes[0].resume();
         });
     let (lease, _lock) = (lease.expect("the node serves"), lock.expect("nobody holds it"));
@@ -242,7 +239,7 @@ async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
         .endpoints(proxies.iter().map(|proxy| proxy.address.to_string()))
         .credentials(&root_credentials())
         .follow_leader(false)
-        .timeout(PATIENCE)
+        .timeout(WAIT_MAX)
         .build()
         .expect("a client");
     let lease = client.leases().grant(Duration::from_secs(600)).await.expect("granted");

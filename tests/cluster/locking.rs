@@ -1,7 +1,5 @@
 //! What becomes of holders, waiters and their commands when a lock is lost or a signal arrives.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -9,10 +7,10 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure};
 use chainfire::types::KeyValue;
+use chainfire::wait::{eventually, soon};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::timeout;
 
-use crate::harness::{Cluster, PATIENCE, chainfire, command, eventually, root_credentials_file};
+use crate::cluster::harness::{Cluster, chainfire, command, root_credentials_file};
 
 /// So long that no renewal and no expiry falls into a test.
 const LONG: Duration = Duration::from_secs(600);
@@ -127,17 +125,17 @@ async fn holders_leaders_and_waiters_learn_that_their_key_is_gone() {
     let keys = site.wait_for_keys(2).await;
     let waiting = keys.iter().find(|pair| pair.key != lock.key()).expect("the other one");
     site.client.delete(waiting.key.clone()).await.expect("the node serves");
-    let waited = timeout(PATIENCE, waiter).await.expect("it notices").expect("no panic");
+    let waited = soon(waiter).await.expect("no panic");
     assert!(matches!(waited, Err(Error::Failed(Failure::LeaseLost))), "{waited:?}");
     assert!(lock.lease().is_held());
     site.delete_key().await;
-    timeout(PATIENCE, lock.lost()).await.expect("it notices");
+    soon(lock.lost()).await;
     assert!(!lock.lease().is_held());
 
     let leader = site.client.election("jobs").campaign("one").ttl(LONG).await.expect("it leads");
     leader.proclaim("uno").await.expect("a put is no loss");
     site.client.leases().revoke(leader.lease().id()).await.expect("the node serves");
-    timeout(PATIENCE, leader.lost()).await.expect("it notices");
+    soon(leader.lost()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

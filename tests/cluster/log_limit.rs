@@ -1,8 +1,10 @@
 //! `raft.log_bytes_max` limits the log, however few and large its entries are.
 
-use crate::etcd_streams::fill;
-use crate::harness::{Cluster, dump, eventually};
-use crate::join::metric;
+use chainfire::wait::eventually;
+
+use crate::cluster::etcd_streams::fill;
+use crate::cluster::harness::{Cluster, dump};
+use crate::cluster::join::metric;
 
 const LOG_BYTES_MAX: usize = 4 << 20;
 const VALUE_BYTES: usize = 500_000;

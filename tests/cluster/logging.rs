@@ -4,9 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
-use crate::backup::{done, text};
-use crate::harness::{Cluster, eventually};
-use crate::join::metric;
+use chainfire::wait::eventually;
+
+use crate::cluster::backup::{done, text};
+use crate::cluster::harness::Cluster;
+use crate::cluster::join::metric;
 
 const DROPPED: &str = "chainfire_log_lines_dropped_total";
 

@@ -4,8 +4,10 @@
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
-use crate::harness::{Cluster, Holds, Node, eventually, last_for};
-use crate::join::metric;
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, Holds, Node, last_for};
+use crate::cluster::join::metric;
 
 /// The files of a node's log whose names start with `prefix`.
 pub(crate) fn log_files(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
@@ -115,8 +117,8 @@ async fn a_follower_that_lost_an_acknowledged_write_elects_nobody_without_it() {
         // Without a leader they may not know yet who may ask for their status.
         let http = cluster.nodes[place].http;
         eventually("it listens", async || TcpStream::connect(http).ok()).await;
-        let scrape = crate::http::get(http, "/metrics");
-        let leads = crate::http::sample(&scrape, "chainfire_raft_is_leader");
+        let scrape = crate::cluster::http::get(http, "/metrics");
+        let leads = crate::cluster::http::sample(&scrape, "chainfire_raft_is_leader");
         assert_eq!(leads, Some(0.0), "nobody leads without the write");
     }
     cluster.nodes[leader].start();

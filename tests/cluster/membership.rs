@@ -1,13 +1,12 @@
 //! Changes of who is a member.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use chainfire::client::{ChangeMember, Client, Error};
 use chainfire::types::MemberRole;
+use chainfire::wait::eventually;
 
 #[cfg(debug_assertions)]
-use crate::harness::Holds;
-use crate::harness::{Cluster, Load, eventually};
+use crate::cluster::harness::Holds;
+use crate::cluster::harness::{Cluster, Load};
 
 async fn refusal(change: ChangeMember) -> String {
     match change.await {

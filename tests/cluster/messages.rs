@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use crate::harness::{Cluster, chainfire_with_input};
+use crate::cluster::harness::{Cluster, chainfire_with_input};
 
 /// What was typed with which standard input, the exit code, and a part of what was said.
 type Typed<'a> = (&'a str, &'a str, i32, &'a str);

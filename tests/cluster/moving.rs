@@ -11,8 +11,8 @@ use chainfire::types::{KeyRange, Permission, PermissionKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, command, dump, free_address, root_credentials};
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, command, dump, free_address, root_credentials};
 
 const TTL: Duration = Duration::from_secs(600);
 

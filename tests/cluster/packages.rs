@@ -7,7 +7,7 @@ use std::process::Command;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::harness::{Cluster, chainfire, dump};
+use crate::cluster::harness::{Cluster, chainfire, dump};
 
 const FIELDS: &[&str] = &[
     "Version",

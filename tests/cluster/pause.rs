@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::Cluster;
+use crate::cluster::harness::Cluster;
 
 /// Several election timeouts.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -11,7 +11,6 @@ const READERS: usize = 32;
 const READ_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_leader_that_was_paused_answers_no_stale_read() {
     let cluster = Cluster::start(3);
     let client = cluster.client();

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::harness::{Cluster, Load, Node};
+use crate::cluster::harness::{Cluster, Load, Node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_killed_under_load_lose_nothing_acknowledged() {
@@ -94,10 +94,10 @@ fn a_directory_in_use_is_refused_and_its_user_goes_on() {
 #[tokio::test]
 async fn a_corrupt_log_is_named_and_refused() {
     let mut cluster = Cluster::start(1);
-    crate::lost_entries::wait_for_segments(&cluster).await;
+    crate::cluster::lost_entries::wait_for_segments(&cluster).await;
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());
-    for path in crate::lost_entries::log_files(&node.data_dir, "control") {
+    for path in crate::cluster::lost_entries::log_files(&node.data_dir, "control") {
         let mut bytes = fs::read(&path).expect("readable");
         bytes[60] ^= 1;
         fs::write(&path, bytes).expect("writable");

@@ -1,6 +1,6 @@
 //! A client that retries through failovers sees each of its writes applied once.
 
-use crate::harness::{Cluster, Load};
+use crate::cluster::harness::{Cluster, Load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_through_failovers_applies_once() {

@@ -10,11 +10,11 @@ use chainfire::types::{KeyRange, Permission, PermissionKind};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::backup::{done, refused, text};
-use crate::etcd_limits::put;
-use crate::harness::{Cluster, chainfire, dump, free_address, root_credentials_file};
-use crate::launch::PROGRAM;
-use crate::trouble::grpc::Etcd;
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::etcd_limits::put;
+use crate::cluster::harness::{Cluster, chainfire, dump, free_address, root_credentials_file};
+use crate::cluster::trouble::grpc::Etcd;
+use crate::support::launch::PROGRAM;
 
 async fn contents(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
     let pairs = dump(client).await.expect("read").into_iter();

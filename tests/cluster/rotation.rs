@@ -1,14 +1,12 @@
 //! The keys of a cluster are replaced while it runs.
 
-#[path = "trust/mod.rs"]
-mod trust;
-
 use std::fs;
 
 use chainfire::auth::ClusterKey;
+use chainfire::wait::eventually;
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, Load, cluster_key_file, dump, eventually};
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, Load, cluster_key_file, dump};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chainfire::client::{Condition, Step, Txn};
 use chainfire::types::{KeyRange, KeyValue, TxnOperationResponse};
 
-use crate::harness::{Cluster, dump};
+use crate::cluster::harness::{Cluster, dump};
 
 fn keys(pairs: &[KeyValue]) -> Vec<&str> {
     pairs.iter().map(|pair| pair.key_str().expect("text")).collect()

@@ -1,6 +1,8 @@
 //! A node that is asked to end, ends well.
 
-use crate::harness::{Cluster, Holds, Load, eventually};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, Holds, Load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_asked_to_end_hands_over_and_fails_no_write() {

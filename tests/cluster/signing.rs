@@ -4,8 +4,9 @@ use std::process::Output;
 
 use chainfire::auth::{ClusterKey, Credentials, SecretKey};
 use chainfire::client::Client;
+use chainfire::wait::{WAIT_MAX, eventually};
 
-use crate::harness::{Cluster, Node, PATIENCE, chainfire, root_credentials};
+use crate::cluster::harness::{Cluster, Node, chainfire, root_credentials};
 
 async fn refusal(cluster: &Cluster, credentials: Option<&Credentials>) -> String {
     let builder = Client::builder().endpoints([cluster.nodes[0].client.to_string()]);
@@ -13,7 +14,7 @@ async fn refusal(cluster: &Cluster, credentials: Option<&Credentials>) -> String
         Some(credentials) => builder.credentials(credentials),
         None => builder,
     };
-    builder.timeout(PATIENCE).connect().await.expect_err("not let in").to_string()
+    builder.timeout(WAIT_MAX).connect().await.expect_err("not let in").to_string()
 }
 
 fn line(output: &Output) -> String {
@@ -66,7 +67,7 @@ async fn a_machine_with_another_cluster_key_does_not_join() {
     stranger.set_join(&cluster.endpoints());
     stranger.set_cluster_key(&other);
     stranger.start();
-    let said = crate::harness::eventually("the member refuses it", async || {
+    let said = eventually("the member refuses it", async || {
         stranger
             .log()
             .lines()

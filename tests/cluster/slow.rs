@@ -5,15 +5,15 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 
+use chainfire::wait::eventually;
 use serde_json::Value;
 
-use crate::harness::{Cluster, eventually};
+use crate::cluster::harness::Cluster;
 
 /// Every span that was sent to a collector.
 type Spans = Arc<Mutex<Vec<Value>>>;
 
 /// Something that takes OTLP over HTTP, for as long as the process lives.
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 fn collector() -> (SocketAddr, Spans) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange};
+use chainfire::wait::eventually;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::harness::{Cluster, Holds, Node, eventually, root_credentials};
-use crate::join::{metric, put_all};
+use crate::cluster::harness::{Cluster, Holds, Node, root_credentials};
+use crate::cluster::join::{metric, put_all};
 
 const MIB: u64 = 1 << 20;
 

@@ -4,9 +4,9 @@
 
 use chainfire::client::Client;
 use chainfire::types::KeyRange;
-use tokio::time::timeout;
+use chainfire::wait::{eventually, soon};
 
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::cluster::harness::Cluster;
 
 /// A follower is taken to be spare when it gets none of so many writes in a row.
 const MISSED: usize = 100;
@@ -69,7 +69,7 @@ async fn nothing_is_delayed_while_a_watch_is_open() {
     for _ in 0..MISSED {
         let revision = behind.leader.put("key", "new").await.expect("acknowledged").revision;
         while watch.revision() < revision {
-            timeout(PATIENCE, watch.next()).await.expect("in time").expect("the watch goes on");
+            soon(watch.next()).await.expect("the watch goes on");
         }
     }
 }

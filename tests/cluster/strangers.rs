@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use chainfire::auth::SecretKey;
 use chainfire::client::Client;
 use chainfire::types::access::ROOT;
+use chainfire::wait::{WAIT_MAX, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, PATIENCE, eventually, free_address, root_credentials};
+use crate::cluster::harness::{Cluster, free_address, root_credentials};
 
 /// What a node may grow by under attack.
 const GROWTH_KIB_MAX: u64 = 128 * 1_024;
@@ -84,7 +85,7 @@ async fn begin(address: SocketAddr, said: &'static [u8]) {
 async fn lie(endpoint: String) {
     let mut wrong = root_credentials();
     wrong.secret_access_key = SecretKey::new("0".repeat(60));
-    let liar = Client::builder().endpoints([endpoint]).credentials(&wrong).timeout(PATIENCE);
+    let liar = Client::builder().endpoints([endpoint]).credentials(&wrong).timeout(WAIT_MAX);
     assert!(liar.connect().await.is_err(), "the secret is wrong");
 }
 
@@ -179,7 +180,7 @@ async fn a_user_who_takes_all_it_can_leaves_room_for_others() {
     for _ in 0..3 {
         let endpoints = cluster.endpoints();
         let greedy = Client::builder().endpoints([endpoints]).credentials(&credentials);
-        let greedy = greedy.timeout(PATIENCE).build().expect("the address is an address");
+        let greedy = greedy.timeout(WAIT_MAX).build().expect("the address is an address");
         attack.add(20, move || {
             let greedy = greedy.clone();
             async move {

@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use crate::harness::{Cluster, Holds, eventually};
-use crate::join::{check_equal, metric, put_all};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, Holds};
+use crate::cluster::join::{check_equal, metric, put_all};
 
 const MIB: usize = 1 << 20;
 const STATE_MIB: u64 = 24;
@@ -114,7 +116,7 @@ async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kil
     cluster.nodes[2].start();
     holds.wait_reached("install.built").await;
     cluster.nodes[2].wait_logged("receiving a snapshot").await;
-    crate::doctor::wait_found(&cluster.endpoints(), &["warning: n3 is "]).await;
+    crate::cluster::doctor::wait_found(&cluster.endpoints(), &["warning: n3 is "]).await;
     cluster.nodes[2].kill();
     holds.release("install.built");
     cluster.nodes[2].start();

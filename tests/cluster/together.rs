@@ -10,10 +10,11 @@ use chainfire::types::{
     ClientId, KeyRange, Operation, OperationError, PutRequest, RangeRequest, RequestError,
     RequestId,
 };
+use chainfire::wait::{WAIT_MAX, eventually};
 use futures_util::future::join_all;
 
-use crate::harness::{Cluster, PATIENCE, eventually, root_credentials};
-use crate::join::metric;
+use crate::cluster::harness::{Cluster, root_credentials};
+use crate::cluster::join::metric;
 
 const WRITES: u64 = 400;
 /// More values than one response has room for.
@@ -124,7 +125,7 @@ async fn no_call_brings_what_others_would_have_to_wait_for() {
         (vec![put(false); many], false),
         (Vec::new(), false),
     ] {
-        let answer = store.writes(call_context(PATIENCE), writes).await.expect("an answer");
+        let answer = store.writes(call_context(WAIT_MAX), writes).await.expect("an answer");
         assert_eq!(answer.is_ok(), is_taken, "{answer:?}");
         assert!(is_taken || matches!(answer, Err(RequestError::Invalid { .. })), "{answer:?}");
     }
@@ -134,7 +135,7 @@ async fn no_call_brings_what_others_would_have_to_wait_for() {
         (vec![single.clone(), RangeRequest::new(KeyRange::all())], false),
         (vec![single; many], false),
     ] {
-        let answer = store.ranges(call_context(PATIENCE), reads).await.expect("an answer");
+        let answer = store.ranges(call_context(WAIT_MAX), reads).await.expect("an answer");
         assert_eq!(answer.is_ok(), is_taken, "{answer:?}");
     }
 }

@@ -4,8 +4,10 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Output;
 
-use crate::harness::{Cluster, chainfire_with_input, command, dump};
-use crate::launch::{Process, wait_for};
+use chainfire::wait::wait_for;
+
+use crate::cluster::harness::{Cluster, chainfire_with_input, command, dump};
+use crate::support::launch::Process;
 
 fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Output {
     let url = format!("http://{}/", cluster.endpoints());

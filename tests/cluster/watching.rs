@@ -1,7 +1,5 @@
 //! Watches: every change once and in order, whatever happens to nodes, connections and readers.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,7 +7,7 @@ use chainfire::client::{Client, Error, Failure, Step, Txn, Watch};
 use chainfire::types::{KeyRange, KeyValue, WatchEnd, WatchEvent};
 use tokio::time::timeout;
 
-use crate::harness::{Cluster, chainfire};
+use crate::cluster::harness::{Cluster, chainfire};
 
 /// Reads changes up to `revision`, which must come.
 async fn read_through(watch: &mut Watch, revision: u64) -> Vec<WatchEvent> {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::Server;
+use crate::gateway::support::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_and_changes_are_written_down_with_who_asked() {

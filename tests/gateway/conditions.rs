@@ -1,6 +1,6 @@
 //! Compare and swap by entity tags.
 
-use crate::support::{OperationResponse, Server};
+use crate::gateway::support::{OperationResponse, Server};
 
 async fn conditional(
     server: &Server,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Server;
+use crate::gateway::support::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_etcds_documentation_shows_works() {

@@ -14,6 +14,7 @@ use chainfire::etcd::wire::etcdserverpb::{
 };
 use chainfire::etcd::wire::mvccpb::KeyValue;
 use chainfire::types::limits::ANSWER_BYTES_MAX;
+use chainfire::wait::soon;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -21,7 +22,7 @@ use prost::Message;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::support::{Server, WAIT_MAX, send_bytes_to};
+use crate::gateway::support::{Server, send_bytes_to};
 
 /// gRPC's codes.
 const INVALID_ARGUMENT: i32 = 3;
@@ -77,7 +78,6 @@ impl Etcd {
     }
 
     /// Sends one message and returns those of the response when it has ended.
-    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     async fn messages(&self, method: &str, request: &impl Message) -> Result<Vec<Bytes>, Refusal> {
         let stream = TcpStream::connect(&self.address).await.unwrap();
         let (mut client, connection) =
@@ -90,9 +90,9 @@ impl Etcd {
             head = head.header("token", token);
         }
         let sent = client.send_request(head.body(Full::new(frame(request))).unwrap());
-        let response = timeout(WAIT_MAX, sent).await.expect("in time").unwrap();
+        let response = soon(sent).await.unwrap();
         let (head, body) = response.into_parts();
-        let body = timeout(WAIT_MAX, body.collect()).await.expect("in time").unwrap();
+        let body = soon(body.collect()).await.unwrap();
         let trailers = body.trailers().cloned().unwrap_or_default();
         let value = |name: &str| {
             let value = trailers.get(name).or_else(|| head.headers.get(name));

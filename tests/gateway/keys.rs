@@ -1,6 +1,6 @@
 //! Keys as paths.
 
-use crate::support::{OperationResponse, Server};
+use crate::gateway::support::{OperationResponse, Server};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_is_a_body_and_its_revision_the_entity_tag() {

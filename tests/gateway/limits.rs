@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use chainfire::wait::soon;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use crate::support::{Server, WAIT_MAX, read_response};
+use crate::gateway::support::{Server, read_response};
 
 const BODY_BYTES_MAX: usize = 1_536 * 1_024;
 
@@ -74,7 +74,7 @@ async fn a_connection_carries_many_requests_and_ends_when_it_is_silent() {
     let request = server.signed("GET", "/v1/keys/k", "");
     stream.write_all(&request.to_bytes()).await.expect("sent");
     assert_eq!(read_response(&mut stream).await.done().text(), "4");
-    let end = timeout(WAIT_MAX, stream.read(&mut [0])).await.expect("closed in time");
+    let end = soon(stream.read(&mut [0])).await;
     assert!(matches!(end, Ok(0) | Err(_)));
     server.node.shutdown().await;
 }
@@ -105,7 +105,7 @@ async fn a_body_that_does_not_come_and_an_answer_that_is_not_taken_are_given_up(
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(WAIT_MAX, given_up).await.expect("given up in time");
+    soon(given_up).await;
     drop(stream);
     server.node.shutdown().await;
 }
@@ -153,7 +153,7 @@ async fn more_leases_than_there_is_memory_for_are_not_listed() {
         }
         unreachable!("it goes on until it is refused")
     };
-    let (refused, unfinished) = timeout(WAIT_MAX, refused).await.expect("refused in time");
+    let (refused, unfinished) = soon(refused).await;
     assert_eq!(refused, (503, "Overloaded".to_owned()));
     server.post("/v1/lease/timetolive", r#"{"ID": "1"}"#).await.done();
     drop(unfinished);

@@ -1,9 +1,10 @@
 //! What operators see and do over HTTP, and the console, which lives on it.
 
 use chainfire::auth::{SecretKey, Signer};
+use chainfire::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::support::{OperationResponse, Server};
+use crate::gateway::support::{OperationResponse, Server};
 
 async fn ask(server: &Server, method: &str, target: &str, body: &Value) -> OperationResponse {
     let body = if body.is_null() { String::new() } else { body.to_string() };
@@ -160,25 +161,20 @@ async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     assert_eq!((&leases["leases"][0]["keys"], &leases["more"]), (&json!(["YQ=="]), &json!(false)));
 
     // Lines are written soon, not at once.
-    let line = loop {
-        let found = get(&server, &format!("/v1/audit?revision={revision}")).await;
-        if let Some(line) = found["lines"].get(0) {
-            break line.clone();
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    };
+    let line = eventually("the put is audited", async || {
+        get(&server, &format!("/v1/audit?revision={revision}")).await["lines"].get(0).cloned()
+    })
+    .await;
     assert_eq!((&line["user"], &line["action"]), (&json!("root"), &json!("put")));
     // A transaction that changes nothing made no revision, though it is answered with one.
     let nothing = json!({"success": [{"request_delete_range": {"key": "bm9uZQ=="}}]});
     ask(&server, "POST", "/v1/kv/txn", &nothing).await.done();
-    loop {
+    let newest = eventually("the transaction is audited", async || {
         let newest = get(&server, "/v1/audit?limit=1").await;
-        if newest["lines"][0]["action"] == "txn" {
-            assert_eq!(newest["lines"][0]["revision"], 0, "{newest}");
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+        (newest["lines"][0]["action"] == "txn").then_some(newest)
+    })
+    .await;
+    assert_eq!(newest["lines"][0]["revision"], 0, "{newest}");
     let newest = get(&server, "/v1/audit?limit=1").await;
     assert_eq!(newest["lines"].as_array().map(Vec::len), Some(1));
     assert!(newest["before"].as_u64().is_some_and(|before| before > 0), "{newest}");
@@ -209,20 +205,18 @@ async fn the_console_is_shown_backups_and_administration_and_names_members_by_id
     let cancelled = change(json!({"change": "cancel", "node": "id:2"})).await.done();
     assert_eq!(cancelled.json()["node_id"], 2);
     server.ask("PUT", "/v1/keys/a", "value").await.done();
-    loop {
+    let backup = eventually("the backup fails and the cancellation is audited", async || {
         let backup = get(&server, "/v1/nodes").await[0]["backup"].clone();
         let audit = get(&server, "/v1/audit?kind=administration").await;
-        if backup["error"].is_string() && audit["lines"][0]["action"] == "member_cancel" {
-            assert_eq!(backup["every_seconds"], 3_600);
-            assert_eq!((&backup["age_seconds"], &backup["overdue"]), (&json!(null), &json!(false)));
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+        (backup["error"].is_string() && audit["lines"][0]["action"] == "member_cancel")
+            .then_some(backup)
+    })
+    .await;
+    assert_eq!(backup["every_seconds"], 3_600);
+    assert_eq!((&backup["age_seconds"], &backup["overdue"]), (&json!(null), &json!(false)));
     server.node.shutdown().await;
 }
 
-#[cfg(feature = "console")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_is_open_to_everybody_and_knows_nothing() {
     let server = Server::start().await;

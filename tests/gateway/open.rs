@@ -1,9 +1,8 @@
 //! A node without authentication.
 
-#[cfg(feature = "etcd")]
 use chainfire::config::ListenEtcd;
 
-use crate::support::Server;
+use crate::gateway::support::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_this_machine_and_no_page_in_its_browser() {
@@ -30,7 +29,6 @@ async fn serves_this_machine_and_no_page_in_its_browser() {
     server.node.shutdown().await;
 }
 
-#[cfg(feature = "etcd")]
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_no_page_on_the_port_for_etcds_clients_either() {
     let server = Server::start_with(|config| {
@@ -45,7 +43,7 @@ async fn serves_no_page_on_the_port_for_etcds_clients_either() {
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        crate::support::send_bytes_to(&etcd, &request.to_bytes()).await.status
+        crate::gateway::support::send_bytes_to(&etcd, &request.to_bytes()).await.status
     };
     assert_eq!(ask(&[]).await, 200);
     assert_eq!(ask(&[("origin", "http://example.com")]).await, 403);

@@ -6,7 +6,7 @@ use chainfire::http;
 use chainfire::http::gateway::{OPENAPI, ROUTES};
 use serde_json::Value;
 
-use crate::support::Server;
+use crate::gateway::support::Server;
 
 fn description() -> Value {
     serde_json::from_str(OPENAPI).expect("JSON")

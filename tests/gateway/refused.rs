@@ -2,7 +2,7 @@
 
 use chainfire::auth::{Presign, SecretKey, Signer};
 
-use crate::support::{OperationResponse, Request, Server, ahead};
+use crate::gateway::support::{OperationResponse, Request, Server, ahead};
 
 const NO_MATCH: (u16, &str) = (403, "SignatureDoesNotMatch");
 const MALFORMED: (u16, &str) = (400, "AuthorizationHeaderMalformed");

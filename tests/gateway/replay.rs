@@ -1,6 +1,6 @@
 //! A mutation is applied once.
 
-use crate::support::{
+use crate::gateway::support::{
     OperationResponse, Request, Server, ahead, config, send_bytes_to, start_node,
 };
 

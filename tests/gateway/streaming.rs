@@ -3,7 +3,7 @@
 use chainfire::auth::Presign;
 use chainfire::http::gateway::ROUTES;
 
-use crate::support::{Request, Server, ahead};
+use crate::gateway::support::{Request, Server, ahead};
 
 const PAYLOADS: [&str; 7] = [
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",

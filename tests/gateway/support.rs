@@ -8,14 +8,11 @@ use chainfire::auth::{AmzDate, Credentials, SecretKey, Signer};
 use chainfire::clock;
 use chainfire::config::NodeConfig;
 use chainfire::node::Node;
+use chainfire::wait::{eventually, soon};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
-
-/// Far above what any wait here takes.
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The configuration of a node that takes free ports.
 pub fn config(directory: &Path) -> NodeConfig {
@@ -120,17 +117,15 @@ pub async fn send_bytes_to(address: &str, bytes: &[u8]) -> OperationResponse {
     let _ = stream.write_all(bytes).await;
     // The response to a HEAD has the length of a body, and no body.
     let has_body = !bytes.starts_with(b"HEAD ");
-    timeout(WAIT_MAX, read_to_its_end(&mut stream, has_body)).await.expect("an answer in time")
+    soon(read_to_its_end(&mut stream, has_body)).await
 }
 
 pub async fn start_node(config: NodeConfig) -> Node {
     let node = Node::start(config).await.expect("the node starts");
-    timeout(WAIT_MAX, node.ready()).await.expect("ready in time").expect("ready");
+    soon(node.ready()).await.expect("ready");
     let started = now();
     // Dates have whole seconds, and one of the node's first second may be from before.
-    while now() <= started {
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the next second", async || now() > started).await;
     node
 }
 
@@ -221,7 +216,7 @@ impl OperationResponse {
 
 /// Reads one answer and leaves the connection open.
 pub async fn read_response(stream: &mut TcpStream) -> OperationResponse {
-    timeout(WAIT_MAX, read_to_its_end(stream, true)).await.expect("an answer in time")
+    soon(read_to_its_end(stream, true)).await
 }
 
 async fn read_to_its_end(stream: &mut TcpStream, has_body: bool) -> OperationResponse {

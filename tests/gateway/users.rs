@@ -5,7 +5,7 @@ use chainfire::client::Client;
 use chainfire::types::access::{Permission, PermissionKind};
 use chainfire::types::{AccessOperation, KeyRange};
 
-use crate::support::{OperationResponse, Server};
+use crate::gateway::support::{OperationResponse, Server};
 
 /// ann reads what begins with `app/` and writes the key `app/hers`.
 async fn ann(server: &Server) -> Signer {
@@ -100,7 +100,7 @@ async fn a_user_does_what_its_roles_grant_and_nothing_else() {
             query: &[],
             expires_seconds: 60,
         };
-        ann.presign(&url, crate::support::now())
+        ann.presign(&url, crate::gateway::support::now())
     };
     let followed = async |target: String| {
         let request = server.bare("GET", &target, "").without("x-amz-date");

@@ -1,11 +1,12 @@
 //! Following changes over HTTP, as lines and as Server-Sent Events, and leases.
 
+use chainfire::wait::WAIT_MAX;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::support::{Request, Server, WAIT_MAX};
+use crate::gateway::support::{Request, Server};
 
 /// A response that does not end.
 struct Endless {

@@ -2,8 +2,8 @@
 //!
 //! They are recorded from the help and checked against the parser, so hiding one does not lose it.
 
-use crate::Entries;
-use crate::program::{Program, text};
+use crate::interface::Entries;
+use crate::interface::program::{Program, text};
 
 /// What the help omits. Before recording, add what `grep -rE 'alias|hide' src/cli` finds.
 pub const HIDDEN: &[&str] = &[

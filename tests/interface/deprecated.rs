@@ -15,6 +15,7 @@ use chainfire::types::{
     AccessAnswer, AccessOperation, ClusterRequest, CompactAnswer, DeleteRangeAnswer, PutAnswer,
     RangeAnswer, TxnAnswer,
 };
+use chainfire::wait::WAIT_MAX;
 // These paths only have to resolve.
 #[allow(unused_imports)]
 use chainfire::{
@@ -32,8 +33,8 @@ use chainfire::{
     },
 };
 
-use crate::launch::{Process, WAIT_MAX};
-use crate::program::{Program, text};
+use crate::interface::program::{Program, text};
+use crate::support::launch::Process;
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 

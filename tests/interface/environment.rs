@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::program::{CREDENTIALS, Program, finish, text};
-use crate::{Entries, read_all};
+use crate::interface::program::{CREDENTIALS, Program, finish, text};
+use crate::interface::{Entries, read_all};
 
 pub async fn observe(program: &Program) -> Entries {
     let mut found = credentials(program).await;

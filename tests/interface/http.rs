@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use chainfire::auth::{AmzDate, CLIENT_SERVICE};
+use chainfire::wait::soon;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use crate::launch::{Process, WAIT_MAX};
-use crate::program::Program;
-use crate::{Entries, json, read_all};
+use crate::interface::program::Program;
+use crate::interface::{Entries, json, read_all};
+use crate::support::launch::Process;
 
 /// Method, target and body. `aw==` is the key `k`.
 const REQUESTS: &str = r#"GET /livez
@@ -78,11 +78,11 @@ pub async fn send(address: &str, route: &str, headers: &str, body: &str) -> Resp
         } else if !response.head.contains("application/grpc") {
             let mut bytes = Vec::new();
             stream.read_to_end(&mut bytes).await?;
-            response.body = crate::program::text(&bytes);
+            response.body = crate::interface::program::text(&bytes);
         }
         std::io::Result::Ok(response)
     };
-    timeout(WAIT_MAX, exchange).await.expect(route).expect(route)
+    soon(exchange).await.expect(route)
 }
 
 pub async fn observe(program: &Program, node: &Process) -> Entries {

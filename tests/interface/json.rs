@@ -2,7 +2,7 @@
 
 use serde_json::{Deserializer, Value};
 
-use crate::Entries;
+use crate::interface::Entries;
 
 /// One entry for each field of the JSON documents in `text`. Empty if it is not JSON.
 pub fn fields(label: &str, text: &str) -> Entries {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::launch::Process;
-use crate::{Entries, http, read_all};
+use crate::interface::{Entries, http, read_all};
+use crate::support::launch::Process;
 
 /// Scrapes until `expected` is complete: some series appear with their first periodic sample.
 pub async fn observe(node: &Process, expected: &Entries) -> Entries {

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::program::{Program, finish, text};
-use crate::{Entries, json};
+use crate::interface::program::{Program, finish, text};
+use crate::interface::{Entries, json};
 
 /// `LEASE` and `ACCESS_KEY` stand for the IDs that were printed last.
 const SINGLE_NODE: &str = "\

@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use chainfire::auth::Credentials;
+use chainfire::wait::WAIT_MAX;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::launch::{PROGRAM, Process, WAIT_MAX};
+use crate::support::launch::{PROGRAM, Process};
 
 pub const CREDENTIALS: &str = "a/root-credentials.toml";
 

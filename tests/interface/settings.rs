@@ -1,7 +1,7 @@
 //! Settings of the configuration file, from the names that the error for an unknown one lists.
 
-use crate::Entries;
-use crate::program::{Program, text};
+use crate::interface::Entries;
+use crate::interface::program::{Program, text};
 
 pub async fn observe(program: &Program) -> Entries {
     let mut found = Entries::new();

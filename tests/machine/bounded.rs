@@ -47,7 +47,7 @@ fn execute(
 
 fn pairs_at(store: &MemoryView, revision: u64) -> Vec<KeyValue> {
     let request = RangeRequest { revision, ..RangeRequest::new(KeyRange::all()) };
-    crate::read(store, &request).expect("a readable revision").kvs
+    crate::machine::read(store, &request).expect("a readable revision").kvs
 }
 
 fn holds_for_all() -> chainfire::types::Compare {

@@ -15,7 +15,7 @@ use chainfire::types::{
     SortTarget, StagedDelete, StoreRegistry, TxnOperation, TxnRequest, VersionMeta,
 };
 
-use crate::store_of;
+use crate::machine::store_of;
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{all_of, command, compare, put_request, sorted, txn_range};
 

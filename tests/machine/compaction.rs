@@ -5,8 +5,8 @@ use chainfire::types::{
     CompactResponse, KeyRange, Operation, OperationError, OperationResponse, RangeRequest,
 };
 
+use crate::machine::{put_response, read, read_all, store_of};
 use crate::support::requests::{at_revision, command, compact, delete, put, put_request};
-use crate::{put_response, read, read_all, store_of};
 
 #[test]
 fn compaction_makes_no_revision_and_changes_nothing_that_is_current() {

@@ -5,9 +5,9 @@ use chainfire::types::import::{CLOSED, KeyChange, Mark, Step};
 use chainfire::types::legacy::operations::envelope;
 use chainfire::types::{Command, Operation, OperationError, Principal, Revision};
 
+use crate::machine::{read_all, store_of};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::put;
-use crate::{read_all, store_of};
 
 fn apply(store: &mut MemoryView, format: u8, now_ms: u64, operation: Operation) -> StoredResponse {
     let command = Command {

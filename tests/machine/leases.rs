@@ -7,9 +7,9 @@ use chainfire::types::{
     OperationResponse, Principal, PutRequest,
 };
 
+use crate::machine::{read_all, store_of};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{all_of, delete, put, put_request, txn_put};
-use crate::{read_all, store_of};
 
 /// An operation at a replicated time.
 fn at(

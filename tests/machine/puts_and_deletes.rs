@@ -7,9 +7,9 @@ use chainfire::types::{
     OperationError, PutRequest, Revision, VersionMeta,
 };
 
+use crate::machine::{delete_response, put_response, read_all, store_of};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{command, delete, put, put_request};
-use crate::{delete_response, put_response, read_all, store_of};
 
 #[test]
 fn an_empty_store_is_at_revision_1_and_the_first_write_makes_2() {

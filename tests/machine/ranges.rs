@@ -8,9 +8,9 @@ use chainfire::types::{
     SortTarget, VersionMeta,
 };
 
+use crate::machine::{keys, read, read_all, store_of};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{at_revision, compact, delete, put, put_request, sorted};
-use crate::{keys, read, read_all, store_of};
 
 #[test]
 fn a_range_reads_one_key_an_interval_a_prefix_or_all_from_a_key_on() {

@@ -10,7 +10,7 @@ use chainfire::types::{
     Principal, PutRequest, PutResponse, RequestName,
 };
 
-use crate::read_all;
+use crate::machine::read_all;
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{command, delete, put, put_request};
 

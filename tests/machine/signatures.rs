@@ -7,7 +7,7 @@ use chainfire::types::{
     Principal, PutRequest, SignatureKey, SignedRequest,
 };
 
-use crate::read_all;
+use crate::machine::read_all;
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{delete, put, put_request};
 

@@ -8,11 +8,11 @@ use chainfire::types::{
     TxnRequest, TxnResponse,
 };
 
+use crate::machine::{keys, read_all, store_of, txn_response};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{
     all_of, at_revision, compact, compare, put, put_request, txn_delete, txn_put, txn_range,
 };
-use crate::{keys, read_all, store_of, txn_response};
 
 use CompareOperator::{Equal, Greater, Less, NotEqual};
 

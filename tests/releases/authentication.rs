@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::expected::{assert_contents, assert_password, post};
-use crate::ports::address;
-use crate::site::Site;
+use crate::releases::expected::{assert_contents, assert_password, post};
+use crate::releases::ports::address;
+use crate::releases::site::Site;
 
 fn anonymous_read(name: char) -> Value {
     post(name, "kv/range", "", &json!({ "key": "aG90" }))

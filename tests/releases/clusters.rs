@@ -2,9 +2,11 @@
 
 use std::process::Command;
 
-use crate::expected::assert_contents;
-use crate::launch::{PROGRAM, wait_for};
-use crate::site::Site;
+use chainfire::wait::wait_for;
+
+use crate::releases::expected::assert_contents;
+use crate::releases::site::Site;
+use crate::support::launch::PROGRAM;
 
 #[test]
 fn members_at_different_positions_converge_and_an_open_join_completes() {
@@ -44,7 +46,7 @@ fn a_history_backlog_is_migrated() {
 fn a_backlog_of_the_previous_release_is_merged_across_kills() {
     let mut site = Site::unpack("98a12fe-backlog");
     for commit in [1, 2] {
-        let mut program = std::process::Command::new(crate::launch::PROGRAM);
+        let mut program = std::process::Command::new(crate::support::launch::PROGRAM);
         site.spawn('b', program.env("CHAINFIRE_CRASH_POINT", format!("migrate.backlog:{commit}")));
         site.node('b').line("crash point").expect("the node reaches the point");
         site.kill_all();

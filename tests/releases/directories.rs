@@ -1,8 +1,9 @@
 //! Single nodes start on their old directories, with their old key and configuration files.
 
-use crate::expected::{assert_contents, assert_password};
-use crate::launch::wait_for;
-use crate::site::Site;
+use chainfire::wait::wait_for;
+
+use crate::releases::expected::{assert_contents, assert_password};
+use crate::releases::site::Site;
 
 fn open(fixture: &str) -> Site {
     let mut site = Site::unpack(fixture);
@@ -60,7 +61,8 @@ fn a_staged_delete_of_9167f3d_is_completed() {
     let site = open("9167f3d-staged");
     // Compaction is refused while a delete is staged.
     let compact = format!("compact {}", site.run('a', "get new")["revision"]);
-    let attempt = || site.attempt('a', crate::site::ROOT, &compact).status.success().then_some(());
+    let attempt =
+        || site.attempt('a', crate::releases::site::ROOT, &compact).status.success().then_some(());
     wait_for("the delete", attempt);
     assert_eq!(site.run('a', "get staged/ --prefix")["count"], 0);
 }

@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::ports::address;
-use crate::site::Site;
+use crate::releases::ports::address;
+use crate::releases::site::Site;
 
 /// Longer strings are recorded as their SHA-256.
 const STRING_LENGTH_MAX: usize = 256;

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use crate::expected::assert_contents;
-use crate::launch::{PROGRAM, after_shell};
-use crate::site::Site;
+use crate::releases::expected::assert_contents;
+use crate::releases::site::Site;
+use crate::support::launch::{PROGRAM, after_shell};
 
 #[cfg(debug_assertions)]
 fn kill_at(site: &mut Site, point: &str) {

@@ -1,8 +1,8 @@
 //! Exact imports that release 0.3 began or finished. `etcd.db` is a later state of their source.
 
-use crate::expected::{assert_contents, assert_password};
-use crate::ports::address;
-use crate::site::{ROOT, Site};
+use crate::releases::expected::{assert_contents, assert_password};
+use crate::releases::ports::address;
+use crate::releases::site::{ROOT, Site};
 
 const IMPORT: &str = "import --exact --from-etcd-snapshot etcd.db";
 

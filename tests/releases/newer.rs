@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use crate::expected::assert_contents;
-use crate::launch::PROGRAM;
-use crate::site::{ROOT, Site};
+use crate::releases::expected::assert_contents;
+use crate::releases::site::{ROOT, Site};
+use crate::support::launch::PROGRAM;
 
 fn envelope(version: u8, body: &[u8]) -> Vec<u8> {
     let checksum = crc32fast::hash(&[&[version], body].concat());

@@ -6,7 +6,7 @@
 use std::net::TcpListener;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::launch::wait_for;
+use chainfire::wait::wait_for;
 
 const FIRST_PORT: u16 = 9640;
 const PORTS: u16 = 20;

@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use chainfire::wait::wait_for;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::launch::{PROGRAM, Process, show_log_on_failure, wait_for};
-use crate::ports::{Ports, address};
+use crate::releases::ports::{Ports, address};
+use crate::support::launch::{PROGRAM, Process, show_log_on_failure};
 
 pub const ROOT: &str = "keys/root-credentials.toml";
 

@@ -1,8 +1,8 @@
 //! Commands that read an old snapshot file or a stopped node's directory.
 
-use crate::expected::{assert_contents, assert_password};
-use crate::ports::address;
-use crate::site::Site;
+use crate::releases::expected::{assert_contents, assert_password};
+use crate::releases::ports::address;
+use crate::releases::site::Site;
 
 fn restore_and_compare(site: &mut Site, file: &str) {
     assert_eq!(site.run('e', &format!("snapshot status {file}"))["digest_ok"], true);

@@ -1,7 +1,5 @@
 //! What openraft's suite does not ask of a log.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -9,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::storage::{LogOptions, LogStore, StorageHooks};
+use chainfire::wait::eventually;
 use futures_util::StreamExt;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::support::{
+use crate::storage_log::support::{
     DATABASE, EVERY_KIND, SMALL, append, entries, entry, indexes, log_id, open, open_with_hooks,
     read, start_append,
 };
@@ -68,10 +67,8 @@ async fn purged_and_last(log: &LogStore) -> (Option<u64>, Option<u64>) {
 }
 
 /// Waits until `condition` holds of the log's figures.
-async fn until(log: &LogStore, condition: impl Fn(chainfire::storage::LogStats) -> bool) {
-    while !condition(log.stats().unwrap()) {
-        tokio::task::yield_now().await;
-    }
+async fn wait_for_stats(log: &LogStore, condition: impl Fn(chainfire::storage::LogStats) -> bool) {
+    eventually("the log's statistics", async || condition(log.stats().unwrap())).await;
 }
 
 /// Every range around places where one more byte of the index begins to count.
@@ -150,7 +147,7 @@ async fn writes_with_pauses_between_them_share_checkpoints() {
         append(&log, entries(1, [index])).await.unwrap();
         tokio::time::sleep(idle * 2).await;
     }
-    until(&log, |stats| stats.disk_entries == 12).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 12).await;
     let checkpoints = steps.checkpoints.load(Ordering::SeqCst) as u32;
     assert!(idle * 10 * checkpoints <= began.elapsed(), "{checkpoints} checkpoints");
 }
@@ -206,7 +203,7 @@ async fn purging_beyond_the_end_leaves_no_trace_of_what_was_before() {
         append(&log, entries(2, 101..111)).await.unwrap();
         unacknowledged.await.unwrap().unwrap();
         assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (101..111).collect::<Vec<_>>());
-        until(&log, |stats| stats.disk_entries == 10).await;
+        wait_for_stats(&log, |stats| stats.disk_entries == 10).await;
         drop(log);
         let (log, _watch) = open(directory.path(), options).unwrap();
         assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (101..111).collect::<Vec<_>>());
@@ -220,10 +217,10 @@ async fn purged_entries_leave_the_disk_in_bounded_steps() {
     let steps = Arc::new(Steps::default());
     let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, steps.clone()).unwrap();
     append(&log, entries(1, 0..500)).await.unwrap();
-    until(&log, |stats| stats.disk_entries == 500).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 500).await;
     let before = steps.checkpoints.load(Ordering::SeqCst);
     log.purge(log_id(1, 399)).await.unwrap();
-    until(&log, |stats| stats.disk_entries == 100).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
     let commits = steps.checkpoints.load(Ordering::SeqCst) - before;
     assert!(commits >= 400 / DATABASE.purge_entries_per_commit as usize - 1, "{commits} commits");
 }
@@ -236,7 +233,7 @@ async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
     append(&log, entries(1, 0..100)).await.unwrap();
     arrivals.recv().unwrap();
     go_on.send(()).unwrap();
-    until(&log, |stats| stats.disk_entries == 100).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
 
     // The writer is held after the purge is in the journal: the log is closing before it goes on.
     log.purge(log_id(1, 79)).await.unwrap();
@@ -253,7 +250,7 @@ async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
     assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
     drop(log);
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
-    until(&log, |stats| stats.disk_entries == 20).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 20).await;
     assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
 }
 
@@ -423,7 +420,7 @@ async fn an_append_waits_while_too_much_is_queued_and_a_huge_one_passes() {
     first.await.unwrap().unwrap();
     second.await.unwrap().await.unwrap().unwrap();
     assert_eq!(indexes(&read(&log, 0..9).await.unwrap()), [0, 1, 2]);
-    until(&log, |stats| stats.queued_bytes == 0).await;
+    wait_for_stats(&log, |stats| stats.queued_bytes == 0).await;
 }
 
 #[tokio::test]
@@ -455,7 +452,7 @@ async fn memory_holds_no_more_than_its_share_and_reads_do_not_notice() {
         append(&log, chunk.to_vec()).await.unwrap();
     }
     // Memory gives up what the disk holds just after that.
-    until(&log, |stats| stats.disk_entries == 100 && stats.tail_bytes <= 20_000).await;
+    wait_for_stats(&log, |stats| stats.disk_entries == 100 && stats.tail_bytes <= 20_000).await;
     let stats = log.stats().unwrap();
     assert!(stats.tail_bytes <= 20_000 && stats.tail_entries >= 10, "{stats:?}");
     assert_eq!((stats.first_index, stats.last_index), (Some(0), Some(99)));

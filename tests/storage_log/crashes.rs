@@ -13,7 +13,7 @@ use chainfire::failpoint;
 use chainfire::storage::{LogOptions, LogStore};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::support::{
+use crate::storage_log::support::{
     DATABASE, SMALL, append, entries, entry, indexes, log_id, open, read, start_append,
 };
 
@@ -146,7 +146,7 @@ impl Run {
             }
         };
         command
-            .args(["crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
+            .args(["storage_log::crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
             .env(SCENARIO, scenario)
             .env(DIRECTORY, directory)
             .stdout(Stdio::piped());

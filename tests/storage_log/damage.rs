@@ -6,8 +6,8 @@ use std::time::Duration;
 use chainfire::storage::{LogOptions, StorageError};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::lmdb::lose_newest_meta_page;
-use crate::support::{DATABASE, append, entries, entry, indexes, log_id, open, read};
+use crate::storage_log::support::{DATABASE, append, entries, entry, indexes, log_id, open, read};
+use crate::support::lmdb::lose_newest_meta_page;
 
 fn database(directory: &Path) -> PathBuf {
     directory.join("log").join("data.mdb")

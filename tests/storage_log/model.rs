@@ -8,7 +8,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 
-use crate::support::{SMALL, entry, log_id, open, start_append};
+use crate::storage_log::support::{SMALL, entry, log_id, open, start_append};
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use chainfire::consensus::{RaftEntry, log_id_from_openraft};
 use chainfire::storage::{FatalSink, LogOptions, LogStore, NoHooks, StorageError};
 use chainfire::types::LogId;
+use chainfire::wait::wait_for;
 use openraft::storage::RaftLogStorage as _;
 use tempfile::TempDir;
 
-use crate::support::{
-    DATABASE, SMALL, append, data_dir, entries, entry, eventually, log_id, open, read,
+use crate::storage_log::support::{
+    DATABASE, SMALL, append, data_dir, entries, entry, log_id, open, read,
 };
 
 const BLOCK: usize = 4_096;
@@ -298,7 +299,9 @@ async fn purged_segments_are_reused_and_the_surplus_is_removed() {
     let (mut log, _watch) = open(directory.path(), TINY).unwrap();
     append(&log, vec![entry(1, 0, 40 * TINY.segment_bytes)]).await.unwrap();
     log.purge(log_id(1, 0)).await.unwrap();
-    eventually(|| log.stats().unwrap().file_bytes == 17 * TINY.segment_bytes as u64);
+    wait_for("the log has 17 segments", || {
+        log.stats().unwrap().file_bytes == 17 * TINY.segment_bytes as u64
+    });
     let paths = || fs::read_dir(directory.path().join("log")).unwrap().map(|it| it.unwrap().path());
     // Open files keep their inodes from being used again.
     let held: Vec<_> = paths().map(|path| fs::File::open(path).unwrap()).collect();

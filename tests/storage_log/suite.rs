@@ -9,7 +9,7 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use crate::support::{ALL_FROM_DISK, data_dir};
+use crate::storage_log::support::{ALL_FROM_DISK, data_dir};
 
 struct Builder;
 
@@ -20,7 +20,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
         let (sink, _watch) = FatalSink::channel();
         let log =
             LogStore::open(&directory, ALL_FROM_DISK, sink.clone(), Arc::new(NoHooks)).unwrap();
-        crate::support::convert(&log);
+        crate::storage_log::support::convert(&log);
         let options = StateOptions {
             map_bytes: 64 << 20,
             // The suite applies entries of any index.

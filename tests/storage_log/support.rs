@@ -1,7 +1,5 @@
 //! What the tests of the log share: opening one, making entries, waiting for callbacks.
 
-#![allow(dead_code, reason = "each test program uses its part")]
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +11,7 @@ use chainfire::storage::{
     StorageHooks,
 };
 use chainfire::types::ClusterId;
+use chainfire::wait::wait_for;
 use openraft::EntryPayload;
 use openraft::alias::OneshotReceiverOf;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
@@ -83,17 +82,7 @@ pub(crate) fn open_with_hooks(
 /// Converts the log to segments.
 pub(crate) fn convert(log: &LogStore) {
     log.convert().unwrap();
-    eventually(|| log.is_converted());
-}
-
-/// Waits for another thread.
-#[track_caller]
-pub(crate) fn eventually(condition: impl Fn() -> bool) {
-    let started = chainfire::clock::monotonic();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(60), "it does not become true");
-        std::thread::park_timeout(Duration::from_millis(1));
-    }
+    wait_for("the log is converted", || log.is_converted());
 }
 
 /// openraft's log id.

@@ -6,8 +6,8 @@ use chainfire::machine::StateView;
 use chainfire::types::{AccessKey, AccessOperation, AccessTables, Operation};
 use tempfile::TempDir;
 
-use crate::shared_support::requests::put;
-use crate::support::{build_snapshot, execute, install_snapshot, open, unhurried};
+use crate::storage_state::support::{build_snapshot, execute, install_snapshot, open, unhurried};
+use crate::support::requests::put;
 
 fn key(id: &str) -> AccessKey {
     let sealed_secret = format!("sealed {id}").into();

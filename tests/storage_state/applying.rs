@@ -9,10 +9,10 @@ use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine;
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{delete, put};
-use crate::support::{
+use crate::storage_state::support::{
     apply, blank, command, entry, execute, hasty, log_id, open, pairs, unhurried, value,
 };
+use crate::support::requests::{delete, put};
 
 #[tokio::test]
 async fn what_is_applied_is_visible_before_it_is_on_the_disk() {

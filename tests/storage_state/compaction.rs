@@ -2,17 +2,20 @@
 
 use chainfire::machine::StateView;
 use chainfire::types::{KeyRange, Revision};
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{compact, delete, put};
-use crate::support::{apply, command, entry, execute, hasty, open, pairs, unhurried, until, value};
+use crate::storage_state::support::{
+    apply, command, entry, execute, hasty, open, pairs, unhurried, value,
+};
+use crate::support::requests::{compact, delete, put};
 
 #[tokio::test]
 async fn a_tombstone_at_the_compacted_revision_stays_until_the_next_compaction() {
     let path = TempDir::new().unwrap();
     let (store, _watch) = open(path.path(), unhurried()).unwrap();
     let kept = |keys, versions| {
-        until(|| {
+        wait_for("compaction has finished", || {
             let stats = store.stats().unwrap();
             (stats.keys, stats.versions) == (keys, versions)
         });
@@ -54,7 +57,7 @@ async fn what_a_restart_interrupted_is_finished_after_it() {
     assert!(left > 1_001, "{left} versions");
     drop(store);
     let (store, _watch) = open(path.path(), hasty()).unwrap();
-    until(|| store.stats().unwrap().versions == 25_001 - 24_000 + 1);
+    wait_for("compaction has finished", || store.stats().unwrap().versions == 25_001 - 24_000 + 1);
     let view = store.view().unwrap();
     for at in [24_000, 24_001, 25_001] {
         let found = pairs(&view, &KeyRange::all(), at);
@@ -77,7 +80,9 @@ async fn what_was_compacted_is_told_until_it_is_removed() {
     assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 3);
 
     store.flush().await.unwrap();
-    until(|| store.view().unwrap().first_whole_revision().unwrap() == last);
+    wait_for("compaction has finished", || {
+        store.view().unwrap().first_whole_revision().unwrap() == last
+    });
     assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 3, "a view stays");
     let view = store.view().unwrap();
     let from = Revision::new(last, 0);

@@ -16,8 +16,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{all_of, at_revision, delete, txn_delete, txn_put};
-use crate::support::{apply, command, execute, hasty, log_id, next_index, open};
+use crate::storage_state::support::{apply, command, execute, hasty, log_id, next_index, open};
+use crate::support::requests::{all_of, at_revision, delete, txn_delete, txn_put};
 
 const KEYS: u32 = 12_000;
 

@@ -14,14 +14,15 @@ use chainfire::failpoint;
 use chainfire::machine::StateView;
 use chainfire::storage::{FatalWatch, StateOptions, StateStore, StorageError};
 use chainfire::types::{ClientId, Command as LogCommand, KeyRange, LogId, Operation, RequestId};
+use chainfire::wait::wait_for;
 use openraft::storage::RaftStateMachine;
 
-use crate::shared_support::memory_view::MemoryView;
-use crate::shared_support::requests::{all_of, compact, delete, put_request, txn_put};
-use crate::support::{
+use crate::storage_state::support::{
     apply, build_snapshot, command, entry_of, hasty, install_snapshot, log_id, next_index, open,
-    pairs, receive, unhurried, until,
+    pairs, receive, unhurried,
 };
+use crate::support::memory_view::MemoryView;
+use crate::support::requests::{all_of, compact, delete, put_request, txn_put};
 
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";
 const DIRECTORY: &str = "CHAINFIRE_TEST_DIRECTORY";
@@ -99,7 +100,6 @@ fn small() -> StateOptions {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the other tests start it"]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let scenario = std::env::var(SCENARIO).unwrap();
@@ -203,7 +203,7 @@ impl Run {
             }
         };
         command
-            .args(["crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
+            .args(["storage_state::crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
             .env(SCENARIO, scenario)
             .env(DIRECTORY, directory)
             .env(DONOR, donor.unwrap_or(directory))
@@ -285,7 +285,7 @@ pub(crate) fn whole(store: &StateStore) -> Option<u64> {
 /// has the lock for a moment: until it is another program.
 fn open_again(directory: &Path) -> (StateStore, FatalWatch) {
     let opened = std::cell::OnceCell::new();
-    until(|| match open(directory, unhurried()) {
+    wait_for("the state opens", || match open(directory, unhurried()) {
         Err(StorageError::DirectoryInUse { .. }) => false,
         other => opened.set(other.unwrap()).is_ok(),
     });
@@ -300,7 +300,7 @@ pub(crate) async fn goes_on(store: StateStore, directory: &Path) {
     whole(&store);
     let model = expected(Some(end - 1));
     let versions: usize = model.history.values().map(Vec::len).sum();
-    until(|| store.stats().unwrap().versions == versions as u64);
+    wait_for("compaction has finished", || store.stats().unwrap().versions == versions as u64);
     drop(store);
     let (store, watch) = open_again(directory);
     assert_eq!(whole(&store), Some(end - 1));

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use chainfire::machine::StateView;
 use chainfire::storage::{FatalSink, StateOptions, StateStore, StorageError, StorageHooks};
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
-use crate::lmdb::lose_newest_meta_page;
-use crate::shared_support::requests::put;
-use crate::support::{
-    build_snapshot, data_dir, execute, hasty, install_snapshot, open, receive, unhurried, until,
-    value,
+use crate::storage_state::support::{
+    build_snapshot, data_dir, execute, hasty, install_snapshot, open, receive, unhurried, value,
 };
+use crate::support::lmdb::lose_newest_meta_page;
+use crate::support::requests::put;
 
 /// A value that is found in a file.
 const MARK: &str = "a value that stands in no other record";
@@ -162,7 +162,8 @@ async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
             fill(&store).await;
             store.defragment().await.unwrap();
         } else if case == "streamed" {
-            crate::streams::transfer(&source.open_export().await.unwrap(), &store).await;
+            crate::storage_state::streams::transfer(&source.open_export().await.unwrap(), &store)
+                .await;
         } else {
             install_snapshot(&store, receive(path.path(), snapshot.path())).await.unwrap();
         }
@@ -183,7 +184,7 @@ async fn the_scrub_finds_what_nobody_reads() {
     let (store, told) = open_telling(path.path(), options);
     fill(&store).await;
     let passes = told.passes.load(Ordering::SeqCst);
-    until(|| told.passes.load(Ordering::SeqCst) > passes + 1);
+    wait_for("two more scrub passes", || told.passes.load(Ordering::SeqCst) > passes + 1);
     assert!(told.scrubbed_bytes.load(Ordering::SeqCst) > MARK.len());
 
     let snapshot = build_snapshot(&store).await.unwrap();
@@ -194,7 +195,7 @@ async fn the_scrub_finds_what_nobody_reads() {
     assert_eq!(told.damage.load(Ordering::SeqCst), 0, "the state is right");
 
     damage(&data(path.path()), MARK.as_bytes());
-    until(|| told.damage.load(Ordering::SeqCst) > 0);
+    wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
     store.shutdown();
 }
 
@@ -227,7 +228,7 @@ async fn the_scrub_finds_a_branch_page_that_leads_elsewhere() {
     let options =
         StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest: Duration::ZERO, ..unhurried() };
     let (store, told) = open_telling(path.path(), options);
-    until(|| told.damage.load(Ordering::SeqCst) > 0);
+    wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
     let named = told.named.lock().unwrap().clone();
     assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
     store.shutdown();
@@ -256,7 +257,7 @@ async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {
         let scrub_rest = Duration::from_secs(3_600);
         let options = StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest, ..unhurried() };
         let (store, told) = open_telling(path.path(), options);
-        until(|| told.damage.load(Ordering::SeqCst) > 0);
+        wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
         let named = told.named.lock().unwrap().clone();
         assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
         store.shutdown();

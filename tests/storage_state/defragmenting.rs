@@ -1,17 +1,16 @@
 //! Free room goes back to the disk while everybody reads and writes.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::path::Path;
 
 use chainfire::machine::StateView;
 use chainfire::storage::{DefragmentError, StateStore};
 use chainfire::types::{KeyRange, Operation};
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
-use crate::crashes::{apply_up_to, crash, goes_on, whole};
-use crate::shared_support::requests::{compact, delete, put_request};
-use crate::support::{execute, hasty, next_index, noise, open, pairs, unhurried, until};
+use crate::storage_state::crashes::{apply_up_to, crash, goes_on, whole};
+use crate::storage_state::support::{execute, hasty, next_index, noise, open, pairs, unhurried};
+use crate::support::requests::{compact, delete, put_request};
 
 fn epochs(directory: &Path) -> usize {
     let state = std::fs::read_dir(directory.join("state")).unwrap();
@@ -28,7 +27,7 @@ async fn fill_and_empty(store: &StateStore) {
     execute(store, Operation::Put(put_request("after", "it"))).await;
     execute(store, compact(store.view().unwrap().revision())).await;
     store.flush().await.unwrap();
-    until(|| store.stats().unwrap().versions < 800);
+    wait_for("compaction has finished", || store.stats().unwrap().versions < 800);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,11 +5,11 @@ use chainfire::storage::StateStore;
 use chainfire::types::{KeyRange, Operation, StateHash};
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{compact, delete, put, put_request};
-use crate::support::{
+use crate::storage_state::support::{
     apply, build_snapshot, command, entry, execute, hasty, install_snapshot, next_index, open,
     receive, unhurried,
 };
+use crate::support::requests::{compact, delete, put, put_request};
 
 const ENTRIES: u64 = 60;
 

@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use chainfire::machine::{ApplyLimits, StateView, range, read_txn};
 use chainfire::storage::{FatalWatch, StateOptions, StateStore};
 use chainfire::types::{ClientId, KeyRange, Operation, Principal, RequestName};
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
-use crate::clients::Clients;
-use crate::generator::{Generator, Revisions};
-use crate::shared_support::memory_view::MemoryView;
-use crate::support::{
+use crate::storage_state::support::{
     apply, build_snapshot, entry, install_snapshot, next_index, open, pairs, unhurried,
 };
+use crate::support::clients::Clients;
+use crate::support::generator::{Generator, Revisions};
+use crate::support::memory_view::MemoryView;
 
 const HISTORIES: u64 = 8;
 const STEPS: u64 = 400;
@@ -118,9 +119,13 @@ impl History {
     async fn move_to_another_directory(&mut self, place: &str) {
         let path = TempDir::new().unwrap();
         let (store, watch) = open(path.path(), self.options.clone()).unwrap();
-        apply(&store, [crate::support::blank(0)]).await.unwrap();
+        apply(&store, [crate::storage_state::support::blank(0)]).await.unwrap();
         if self.generator.chance(50) {
-            crate::streams::transfer(&self.store.open_export().await.unwrap(), &store).await;
+            crate::storage_state::streams::transfer(
+                &self.store.open_export().await.unwrap(),
+                &store,
+            )
+            .await;
         } else {
             let file = build_snapshot(&self.store).await.unwrap();
             install_snapshot(&store, file).await.unwrap_or_else(|error| panic!("{place}: {error}"));
@@ -133,11 +138,11 @@ impl History {
     /// An export that is read after further changes has the bytes that it had before them.
     async fn check_export(&mut self, place: &str) {
         let export = self.store.open_export().await.unwrap();
-        let before = crate::streams::pieces(&export);
+        let before = crate::storage_state::streams::pieces(&export);
         for _ in 0..12 {
             self.write(place).await;
             self.store.flush().await.unwrap();
-            assert!(crate::streams::pieces(&export) == before, "{place}");
+            assert!(crate::storage_state::streams::pieces(&export) == before, "{place}");
         }
         drop(export);
         self.store.remove_unpinned();
@@ -182,7 +187,7 @@ impl History {
         self.store.flush().await.unwrap();
         let versions: usize = self.model.history.values().map(Vec::len).sum();
         let expected = (self.model.history.len() as u64, versions as u64);
-        crate::support::until(|| {
+        wait_for("compaction has finished", || {
             let stats = self.store.stats().unwrap();
             (stats.keys, stats.versions) == expected
         });

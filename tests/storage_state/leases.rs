@@ -5,11 +5,11 @@ use chainfire::storage::{StateStore, View};
 use chainfire::types::{GrantLeaseRequest, KeyRange, Operation, PutRequest};
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{delete, put, put_request};
-use crate::support::{
+use crate::storage_state::support::{
     apply, build_snapshot, command, entry, execute, hasty, install_snapshot, next_index, open,
     receive, unhurried,
 };
+use crate::support::requests::{delete, put, put_request};
 
 fn leased(key: &'static str, lease: i64) -> Operation {
     Operation::Put(PutRequest { lease, ..put_request(key, "v") })

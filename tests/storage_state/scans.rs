@@ -12,7 +12,7 @@ use chainfire::types::{
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::support::{command, execute, open, unhurried};
+use crate::storage_state::support::{command, execute, open, unhurried};
 
 const RULES: Rules = Rules::of_format(COMMAND_FORMAT_4);
 

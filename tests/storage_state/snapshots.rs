@@ -10,11 +10,11 @@ use chainfire::types::{ClusterId, KeyRange, Operation};
 use openraft::storage::RaftStateMachine;
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{compact, delete, put, put_request};
-use crate::support::{
+use crate::storage_state::support::{
     apply, blank, build_snapshot, execute, hasty, install_snapshot, last_index, next_index, noise,
     open, pairs, receive, unhurried, value,
 };
+use crate::support::requests::{compact, delete, put, put_request};
 
 const CLUSTER: ClusterId = ClusterId(1);
 
@@ -225,7 +225,6 @@ async fn a_snapshot_file_with_a_flipped_bit_is_not_shared() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn writing_goes_on_while_a_snapshot_is_built() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;

@@ -9,14 +9,15 @@ use chainfire::storage::{StateStore, StorageError};
 use chainfire::types::entry_commands::join_commands;
 use chainfire::types::snapshot_stream::{StreamCursor, StreamPiece};
 use chainfire::types::{KeyRange, Operation};
+use chainfire::wait::wait_for;
 use openraft::EntryPayload;
 use tempfile::TempDir;
 
-use crate::lmdb::lose_newest_meta_page;
-use crate::shared_support::requests::{compact, delete, put, put_request};
-use crate::support::{
-    apply, command, execute, log_id, noise, open, pairs, unhurried, until, value,
+use crate::storage_state::support::{
+    apply, command, execute, log_id, noise, open, pairs, unhurried, value,
 };
+use crate::support::lmdb::lose_newest_meta_page;
+use crate::support::requests::{compact, delete, put, put_request};
 
 const KEYS: u64 = 1_200;
 
@@ -45,7 +46,7 @@ pub(crate) async fn transfer(export: &Export, to: &StateStore) {
 fn store(directory: &TempDir) -> StateStore {
     // A child that another test is starting holds the directory's lock for a moment.
     let opened = std::cell::OnceCell::new();
-    until(|| match open(directory.path(), unhurried()) {
+    wait_for("the state opens", || match open(directory.path(), unhurried()) {
         Err(StorageError::DirectoryInUse { .. }) => false,
         other => opened.set(other.unwrap().0).is_ok(),
     });
@@ -225,7 +226,7 @@ async fn an_export_outlasts_deletes_compaction_and_defragmentation() {
     assert!(source.is_compacting());
     drop(export);
     source.remove_unpinned();
-    until(|| source.stats().unwrap().versions == 1);
+    wait_for("compaction has finished", || source.stats().unwrap().versions == 1);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use crate::support::{data_dir, hasty};
+use crate::storage_state::support::{data_dir, hasty};
 
 struct Builder;
 

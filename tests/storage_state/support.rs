@@ -1,7 +1,5 @@
 //! What the tests of the state share: opening one, applying commands, looking at everything.
 
-#![allow(dead_code, reason = "each test program uses its part")]
-
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
@@ -165,13 +163,4 @@ pub(crate) fn pairs<V: StateView<Error: std::fmt::Debug>>(
 pub(crate) fn value(view: &View, key: &str) -> Option<Bytes> {
     let meta = view.current(key.as_bytes()).expect("the state can be read")?;
     Some(view.value(meta.mod_revision).expect("the state can be read"))
-}
-
-/// Waits until something another thread works on is true.
-pub(crate) fn until(condition: impl Fn() -> bool) {
-    let started = chainfire::clock::monotonic();
-    while !condition() {
-        assert!(started.elapsed() < Duration::from_secs(60), "it does not become true");
-        std::thread::yield_now();
-    }
 }

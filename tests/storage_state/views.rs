@@ -11,8 +11,8 @@ use chainfire::storage::{StateOptions, StateStore, View};
 use chainfire::types::{KeyRange, Operation, TxnOperation, VersionMeta};
 use tempfile::TempDir;
 
-use crate::shared_support::requests::{all_of, compact, txn_delete, txn_put};
-use crate::support::{apply, command, entry, hasty, open, pairs};
+use crate::storage_state::support::{apply, command, entry, hasty, open, pairs};
+use crate::support::requests::{all_of, compact, txn_delete, txn_put};
 
 const ACCOUNTS: u64 = 40;
 const TOTAL: u64 = ACCOUNTS * 1_000;

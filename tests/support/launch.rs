@@ -1,8 +1,7 @@
 //! Runs `chainfire serve`, or another command that lasts, for a Rust test.
 //!
 //! A process ends with its [`Process`], also when the test panics, and then shows the end of its
-//! log. Every wait has a limit. `launch.py` does the same for scripts.
-#![allow(dead_code, reason = "each test program uses its own part")]
+//! log. Every wait has a limit.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -10,16 +9,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
-use std::time::Duration;
+
+use chainfire::wait::{WAIT_MAX, wait_for};
 
 /// The binary under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_chainfire");
-
-/// Turns a hang into a failure.
-pub const WAIT_MAX: Duration = Duration::from_secs(120);
-
-/// How often a condition without an event of its own is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// How many lines of a log a failing test shows.
 const LOG_LINES_SHOWN: usize = 60;
@@ -45,7 +39,6 @@ impl Process {
     }
 
     /// Starts `command` with a standard error that need not lead to the file `log`.
-    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     pub fn start_logging_to(command: &mut Command, log: &Path, stderr: Stdio) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("it starts");
         let pipe = BufReader::new(child.stdout.take().expect("it is piped"));
@@ -150,17 +143,6 @@ pub fn show_log_on_failure(log: &Path) {
         let end = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
         eprintln!("--- {} ends with\n{end}", log.display());
     }
-}
-
-/// Waits until `attempt` gives a value.
-pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..WAIT_MAX.as_millis() / LOOK_EVERY.as_millis() {
-        match attempt() {
-            Some(found) => return found,
-            None => thread::park_timeout(LOOK_EVERY),
-        }
-    }
-    panic!("timed out waiting for {what}");
 }
 
 /// Empty while there is no log.

@@ -1,5 +1,8 @@
-//! What test programs share: a state in memory, and short ways to write requests.
-#![allow(dead_code, reason = "each test program uses its own part")]
+//! Code that several test suites share.
 
-pub(crate) mod memory_view;
-pub(crate) mod requests;
+pub mod clients;
+pub mod generator;
+pub mod launch;
+pub mod lmdb;
+pub mod memory_view;
+pub mod requests;

@@ -3,10 +3,10 @@
 use chainfire::auth::Credentials;
 use chainfire::client::ClientBuilder;
 use chainfire::config::TlsConfig;
+use chainfire::wait::soon;
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::soon;
 
 /// Why a client is not let in.
 async fn refusal(client: ClientBuilder) -> String {

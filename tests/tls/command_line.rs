@@ -3,11 +3,11 @@
 use std::process::Stdio;
 
 use chainfire::config::TlsConfig;
+use chainfire::wait::soon;
 use tokio::process::Command;
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::soon;
 
 /// Runs a command to its end: its exit code, and what it wrote.
 async fn chainfire(alone: &Alone, arguments: &[&str]) -> (Option<i32>, String) {

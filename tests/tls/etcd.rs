@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chainfire::config::{EtcdMode, ListenEtcd, TlsConfig};
 use chainfire::net::tls::IdentityFiles;
 use chainfire::types::tls_policy::TlsPolicy;
+use chainfire::wait::soon;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
@@ -17,7 +18,6 @@ use tokio_rustls::client::TlsStream;
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::soon;
 
 /// A node that demands certificates on its ports for clients.
 struct Certified {

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chainfire::config::TlsConfig;
+use chainfire::wait::soon;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -13,7 +14,6 @@ use tokio_rustls::TlsConnector;
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::soon;
 
 /// What a client has that is not ours.
 pub fn client_config(ca: &Path) -> ClientConfig {

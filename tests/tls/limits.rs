@@ -1,12 +1,12 @@
 //! What TLS costs a node whom nobody vouches for: little, and not for long.
 
 use chainfire::config::TlsConfig;
+use chainfire::wait::{eventually, soon};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::{eventually, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_that_stops_in_the_middle_of_tls_is_closed_in_time() {

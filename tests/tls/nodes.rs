@@ -8,8 +8,7 @@ use chainfire::auth::credentials::ROOT_CREDENTIALS_FILE;
 use chainfire::client::{Client, ClientBuilder};
 use chainfire::config::{NodeConfig, TlsConfig};
 use chainfire::node::Node;
-
-use super::{PATIENCE, soon};
+use chainfire::wait::{WAIT_MAX, eventually, soon};
 
 /// A configuration with these certificates.
 pub fn config(data_dir: &Path, tls: TlsConfig) -> NodeConfig {
@@ -52,7 +51,7 @@ impl Alone {
 
     /// The same, by another name of its address.
     pub fn client_at(&self, address: &str) -> ClientBuilder {
-        Client::builder().endpoints([address]).timeout(PATIENCE)
+        Client::builder().endpoints([address]).timeout(WAIT_MAX)
     }
 
     /// What the first user of one that checks signatures signs with.
@@ -62,10 +61,8 @@ impl Alone {
 
     /// Waits until a line stands in its metrics.
     pub async fn counted(&self, line: &str) {
-        super::eventually(line, async || {
-            self.node.metrics().render().lines().any(|found| found == line)
-        })
-        .await;
+        eventually(line, async || self.node.metrics().render().lines().any(|found| found == line))
+            .await;
     }
 
     /// How often the client's listener refused somebody for this reason.

@@ -9,11 +9,11 @@ use chainfire::config::{NodeConfig, TlsConfig};
 use chainfire::node::Node;
 use chainfire::rpc::peer::ForwardedWrite;
 use chainfire::types::{Operation, OperationResponse, PutRequest};
+use chainfire::wait::{WAIT_MAX, eventually, soon};
 use tokio::time::Instant;
 
 use super::certificates::{Authority, section};
 use super::nodes::{config, free_addresses};
-use super::{PATIENCE, soon};
 
 /// What the nodes of one cluster share.
 struct Cluster {
@@ -63,7 +63,7 @@ impl Cluster {
             .endpoints([node.client_addr().to_string()])
             .credentials(&self.key.root_credentials())
             .tls(self.authority.client_with(identity))
-            .timeout(PATIENCE);
+            .timeout(WAIT_MAX);
         soon(client.connect()).await.expect("let in");
     }
 }
@@ -72,7 +72,7 @@ impl Cluster {
 async fn write(node: &Node) -> u64 {
     let put = PutRequest { key: "key".into(), value: "value".into(), ..PutRequest::default() };
     let write = ForwardedWrite::of_cluster(Operation::Put(put));
-    match soon(node.handles().raft.propose(&write, Instant::now() + PATIENCE)).await {
+    match soon(node.handles().raft.propose(&write, Instant::now() + WAIT_MAX)).await {
         Ok(OperationResponse::Put(response)) => response.revision,
         other => panic!("not put: {other:?}"),
     }
@@ -111,7 +111,7 @@ async fn three_nodes_agree_over_tls_a_fourth_joins_and_a_stranger_does_not() {
     cluster.lets_in(&joined).await;
 
     shows_up_without_a_certificate(&cluster, nodes[0].peer_addr()).await;
-    super::eventually("the stranger is counted", async || refused(&nodes[0], "tls")).await;
+    eventually("the stranger is counted", async || refused(&nodes[0], "tls")).await;
     joined.shutdown().await;
     for node in nodes {
         node.shutdown().await;
@@ -140,7 +140,7 @@ async fn a_member_that_shows_the_certificate_of_another_host_is_not_let_in() {
     let moved = config(2);
     cluster.authority.issue("n2", &["elsewhere.example"]);
     let elsewhere = soon(Node::start(moved)).await.expect("the node starts");
-    super::eventually("the others refuse it", async || {
+    eventually("the others refuse it", async || {
         nodes.iter().any(|node| refused(node, "other_certificate"))
     })
     .await;

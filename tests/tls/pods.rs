@@ -9,11 +9,12 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 use yaml_rust2::YamlLoader;
 
-use crate::certificates::Authority;
-use crate::launch::{PROGRAM, Process, wait_for};
+use crate::support::launch::{PROGRAM, Process};
+use crate::tls::certificates::Authority;
 
 const PODS_MAX: usize = 5;
 

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::Command;
 
 use chainfire::config::{NodeConfig, TlsConfig};
+use chainfire::wait::{eventually, soon};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::{Authority, section};
-use super::launch::{PROGRAM, Process};
 use super::nodes::{config, free_addresses};
-use super::{eventually, soon};
+use crate::support::launch::{PROGRAM, Process};
 
 async fn metrics(config: &NodeConfig) -> String {
     let mut stream = TcpStream::connect(config.listen_http).await.expect("listening");

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use chainfire::net::tls::{Opened, TlsServer, TlsServerFiles};
+use chainfire::wait::soon;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::certificates::Authority;
 use super::http::client_config;
-use super::soon;
 
 #[tokio::test]
 async fn a_listener_prefers_its_first_protocol_and_serves_clients_that_offer_none() {

@@ -3,10 +3,10 @@
 use std::fs;
 
 use chainfire::config::TlsConfig;
+use chainfire::wait::{eventually, soon};
 
 use super::certificates::{Authority, section};
 use super::nodes::Alone;
-use super::{eventually, soon};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_certificate_is_shown_without_a_restart_and_a_broken_one_never() {

@@ -3,8 +3,9 @@
 use std::fs;
 
 use chainfire::client::{Client, Error, SnapshotOpened};
+use chainfire::wait::eventually;
 
-use crate::harness::{Cluster, Holds, eventually};
+use crate::cluster::harness::{Cluster, Holds};
 
 const POINT: &str = "snapshot.before_sync";
 

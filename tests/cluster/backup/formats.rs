@@ -8,8 +8,8 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{done, refused, text};
-use crate::harness::{Cluster, chainfire, cluster_key_file, dump, root_credentials};
-use crate::launch::PROGRAM;
+use crate::cluster::harness::{Cluster, chainfire, cluster_key_file, dump, root_credentials};
+use crate::support::launch::PROGRAM;
 
 /// Returns a node with a few keys, and an empty directory for files.
 async fn filled() -> (Cluster, tempfile::TempDir) {

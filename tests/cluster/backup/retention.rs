@@ -6,7 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::harness::{Cluster, chainfire, eventually};
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, chainfire};
 
 const OLD: &str = "n1-20200101T000000Z";
 

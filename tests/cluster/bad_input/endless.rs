@@ -3,9 +3,9 @@
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
-use crate::backup::text;
-use crate::harness::{Cluster, chainfire};
-use crate::launch::PROGRAM;
+use crate::cluster::backup::text;
+use crate::cluster::harness::{Cluster, chainfire};
+use crate::support::launch::PROGRAM;
 
 /// Runs `chainfire` with the output of the shell command `source` as its input, in 2 GiB of address
 /// space. Returns its error message.
@@ -39,7 +39,6 @@ fn a_transaction_without_an_end_is_refused() {
     }
 }
 
-#[cfg(feature = "etcd")]
 #[test]
 fn a_configuration_file_that_expands_or_has_no_end_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");

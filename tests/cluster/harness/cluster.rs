@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error};
 use chainfire::types::NodeStatus;
+use chainfire::wait::{WAIT_MAX, eventually};
 use tempfile::TempDir;
 
-use super::{Node, PATIENCE, eventually, root_credentials};
+use super::{Node, root_credentials};
 
 /// Nodes with their directories. Everything goes when it is dropped.
 pub struct Cluster {
@@ -96,14 +97,14 @@ impl Cluster {
         let client = Client::builder()
             .endpoints(endpoints)
             .credentials(&root_credentials())
-            .timeout(PATIENCE)
+            .timeout(WAIT_MAX)
             .build();
         client.expect("the addresses are addresses")
     }
 
     /// A client of one node, which answers for itself or not at all.
     pub fn client_of(&self, place: usize) -> Client {
-        client_of(&self.nodes[place], PATIENCE)
+        client_of(&self.nodes[place], WAIT_MAX)
     }
 
     /// What the node at `place` says of itself; `None` when it does not answer soon.

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{Node, eventually};
+use chainfire::wait::eventually;
+
+use super::Node;
 
 /// The variable that names the directory of holds.
 const HOLD_DIR: &str = "CHAINFIRE_HOLD_DIR";

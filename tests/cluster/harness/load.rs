@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chainfire::client::Client;
 use chainfire::types::KeyValue;
+use chainfire::wait::eventually;
 use tokio::task::JoinHandle;
 
 use super::cluster::dump;
-use super::eventually;
 
 /// Some writers under way. Every key is written once, with a value of its own.
 pub struct Load {
@@ -31,7 +31,6 @@ pub struct Written {
 
 impl Load {
     /// Starts `writers` tasks, each writing one key after the other under `prefix`.
-    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     pub fn start(client: &Client, prefix: &str, writers: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicU64::new(0));

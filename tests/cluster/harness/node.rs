@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
-use super::eventually;
+use chainfire::wait::eventually;
+
 use super::keys::cluster_key_file;
 use super::ports::free_address;
-use crate::launch::{self, Process, show_log_on_failure};
+use crate::support::launch::{self, Process, show_log_on_failure};
 
 /// One node. Its process is killed when this is dropped; its directory stays with the cluster.
 pub struct Node {

@@ -1,19 +1,17 @@
 //! A connection to a node that can be cut and be slow.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chainfire::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::eventually;
 use super::ports::free_address;
 
 /// Bytes passed on at once.

@@ -4,11 +4,12 @@ use chainfire::client::{Client, Request};
 use chainfire::etcd::wire::etcdserverpb::{RangeRequest, RangeResponse};
 use chainfire::types::import::{CLOSED, KeyChange, Step};
 use chainfire::types::{KeyRange, Permission, PermissionKind, Revision};
+use chainfire::wait::WAIT_MAX;
 
 use super::TRANSACTIONS;
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, PATIENCE, chainfire, dump, free_address};
-use crate::trouble::grpc::Etcd;
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, chainfire, dump, free_address};
+use crate::cluster::trouble::grpc::Etcd;
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
 /// The member ID of an etcd that was started without cluster flags.
@@ -41,7 +42,7 @@ async fn interrupt(client: &Client) {
         Step::Begin { revision: 1, source: vec![DEFAULT_MEMBER] },
         Step::Changes { next: Revision::new(1, CLOSED), has_gaps: true, changes: vec![first] },
     ] {
-        step.to_put().send(client, PATIENCE).await.expect("the step is applied");
+        step.to_put().send(client, WAIT_MAX).await.expect("the step is applied");
     }
 }
 
@@ -65,7 +66,7 @@ async fn the_keys_of_another_etcd_with_the_same_member_id_are_deleted_only_on_re
         Step::Changes { next: Revision::new(1, CLOSED), has_gaps: true, changes: vec![other] },
         Step::Finish { next: Revision::new(2, 1), leases: Vec::new() },
     ] {
-        step.to_put().send(&to.client(), PATIENCE).await.expect("the step is applied");
+        step.to_put().send(&to.client(), WAIT_MAX).await.expect("the step is applied");
     }
     expect(import(&to, TRANSACTIONS, &["--exact"]), 1, &["no key of the earlier import"]);
     expect(import(&to, TRANSACTIONS, &["--exact", "--prune"]), 0, &["compared 400 keys"]);
@@ -103,7 +104,7 @@ async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
     let doctor = chainfire(&["--endpoints", &endpoints, "doctor"]);
     assert!(!doctor.status.success(), "{doctor:?}");
     assert!(String::from_utf8_lossy(&doctor.stdout).contains("serves no applications"));
-    assert!(crate::http::get(to.nodes[0].http, "/readyz").starts_with("HTTP/1.1 503"));
+    assert!(crate::cluster::http::get(to.nodes[0].http, "/readyz").starts_with("HTTP/1.1 503"));
     let request = RangeRequest { key: "k000".into(), ..RangeRequest::default() };
     let etcd = Etcd::connect(&to.nodes[0]).await;
     let read = etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await;
@@ -155,10 +156,11 @@ async fn a_node_without_authentication_gets_its_first_user_after_an_import() {
     let endpoints = to.endpoints();
     let arguments =
         ["--endpoints", &endpoints, "import", "--exact", "--from-etcd-snapshot", SNAPSHOT];
-    let output = crate::harness::command(&arguments).env_remove("CHAINFIRE_CREDENTIALS").output();
+    let output =
+        crate::cluster::harness::command(&arguments).env_remove("CHAINFIRE_CREDENTIALS").output();
     assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
     to.nodes[0].terminate();
-    to.nodes[0].set_cluster_key(crate::harness::cluster_key_file());
+    to.nodes[0].set_cluster_key(crate::cluster::harness::cluster_key_file());
     to.nodes[0].start();
     to.nodes[0].wait_ready();
     assert_eq!(revisions(&to.client(), "changed").await, [302, 303, 2]);

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use super::TTL;
-use crate::harness::{Cluster, Load, command, free_address, root_credentials};
+use crate::cluster::harness::{Cluster, Load, command, free_address, root_credentials};
 
 /// Follows the keys under `app` until it is interrupted, and runs `after` once they are copied.
 async fn follow(from: &Cluster, to: &Cluster, after: impl AsyncFnOnce(Client)) -> Output {

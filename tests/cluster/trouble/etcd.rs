@@ -11,14 +11,15 @@ use chainfire::etcd::wire::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse,
 };
 use chainfire::etcd::wire::v3lockpb::{LockRequest, LockResponse};
+use chainfire::wait::eventually;
 use tonic::{Code, Streaming};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::grpc::{Etcd, end, next};
 use super::{Fault, LONG, Scene};
-use crate::harness::{Cluster, Link, eventually, free_address, last_for};
-use crate::http::get;
+use crate::cluster::harness::{Cluster, Link, free_address, last_for};
+use crate::cluster::http::get;
 
 const NO_LEADER: &str = "etcdserver: no leader";
 

@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 
 use chainfire::etcd::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use chainfire::wait::soon;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
 use hyper::client::conn::http2::{SendRequest, handshake};
@@ -14,8 +15,7 @@ use tonic::client::{Grpc, GrpcService};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::heard;
-use crate::harness::{Node, root_credentials};
+use crate::cluster::harness::{Node, root_credentials};
 
 /// One connection, logged in as root.
 #[derive(Clone)]
@@ -83,7 +83,7 @@ impl Etcd {
         let (mut grpc, path) = (self.grpc.clone(), path.parse().expect("a path"));
         grpc.ready().await.expect("connected");
         let response = grpc.unary(self.request(message), path, ProstCodec::default());
-        Ok(heard("a response", response).await?.into_inner())
+        Ok(soon(response).await?.into_inner())
     }
 
     /// Opens a stream with one request.
@@ -122,12 +122,12 @@ impl Etcd {
 
 /// Returns the next message of a stream.
 pub async fn next<R>(stream: &mut Streaming<R>) -> R {
-    heard("a message", stream.message()).await.expect("no error").expect("no end")
+    soon(stream.message()).await.expect("no error").expect("no end")
 }
 
 /// Returns the text of the `Unavailable` with which a stream ends next.
 pub async fn end<R: std::fmt::Debug>(stream: &mut Streaming<R>) -> String {
-    let status = heard("the stream ends", stream.message()).await.expect_err("an error");
+    let status = soon(stream.message()).await.expect_err("an error");
     assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
     status.message().to_owned()
 }

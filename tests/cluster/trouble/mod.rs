@@ -1,7 +1,5 @@
 //! Streams on a member that is cut off, has stopped applying, is frozen or stops.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-
 mod etcd;
 pub mod grpc;
 mod native;
@@ -9,12 +7,10 @@ mod native;
 use std::time::Duration;
 
 use chainfire::client::Client;
-use tokio::time::timeout;
+use chainfire::wait::{WAIT_MAX, eventually};
 
-use crate::harness::{
-    Cluster, Holds, Link, PATIENCE, Proxy, eventually, free_address, root_credentials,
-};
-use crate::join::metric;
+use crate::cluster::harness::{Cluster, Holds, Link, Proxy, free_address, root_credentials};
+use crate::cluster::join::metric;
 
 /// A time to live that outlasts a test.
 const LONG: Duration = Duration::from_secs(600);
@@ -74,7 +70,7 @@ impl Scene {
             .endpoints((0..3).map(|offset| address(offset).to_string()))
             .credentials(&root_credentials())
             .follow_leader(false)
-            .timeout(PATIENCE);
+            .timeout(WAIT_MAX);
         client.build().expect("the addresses are addresses")
     }
 
@@ -102,9 +98,4 @@ impl Scene {
         }
         client.put("missed", "1").await.expect("a majority is there");
     }
-}
-
-/// Waits for something that must happen.
-async fn heard<T>(what: &str, event: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, event).await.unwrap_or_else(|_| panic!("gave up waiting: {what}"))
 }

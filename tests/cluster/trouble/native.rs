@@ -3,12 +3,13 @@
 use chainfire::auth::{AmzDate, CLIENT_SERVICE, Presign};
 use chainfire::client::{Error, Failure};
 use chainfire::types::KeyRange;
+use chainfire::wait::soon;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::{Fault, LONG, Scene, heard};
-use crate::backup::{done, text};
-use crate::harness::{Cluster, Node, root_credentials};
+use super::{Fault, LONG, Scene};
+use crate::cluster::backup::{done, text};
+use crate::cluster::harness::{Cluster, Node, root_credentials};
 
 async fn a_watch_and_a_lock_waiter_move(fault: Fault) {
     let scene = Scene::start().await;
@@ -23,9 +24,9 @@ async fn a_watch_and_a_lock_waiter_move(fault: Fault) {
     scene.inflict(fault).await;
     held.release().await.expect("a majority is there");
 
-    let lock = heard("the lock is handed over", waiter).await.expect("no panic");
+    let lock = soon(waiter).await.expect("no panic");
     lock.expect("it is the waiter's turn");
-    let changes = heard("the watch moves", watch.next()).await.expect("it goes on");
+    let changes = soon(watch.next()).await.expect("it goes on");
     assert_eq!(changes.events.len(), 1);
 }
 
@@ -67,7 +68,7 @@ async fn a_watch_over_http_ends_with_an_error_on_a_member_that_applies_nothing()
     let mut watch = watch_over_http(&scene.cluster.nodes[scene.victim]).await;
     scene.inflict(Fault::Stalled).await;
     let mut rest = String::new();
-    heard("the watch ends", watch.read_to_string(&mut rest)).await.expect("read");
+    soon(watch.read_to_string(&mut rest)).await.expect("read");
     assert!(rest.contains("{\"error\":") && rest.contains("use another node"), "{rest}");
 }
 
@@ -87,8 +88,8 @@ async fn a_watch_says_to_list_again_when_the_cluster_was_restored_as_a_new_one()
     node.clear_initial_cluster();
     node.restart();
 
-    let error = heard("the watch ends", watch.next()).await.expect_err("its cluster is gone");
+    let error = soon(watch.next()).await.expect_err("its cluster is gone");
     assert!(matches!(error, Error::Failed(Failure::Refused { .. })), "{error}");
     assert!(error.to_string().contains("list the keys again"), "{error}");
-    assert_eq!(heard("the mirror ends", mirror.changed()).await, Err(error));
+    assert_eq!(soon(mirror.changed()).await, Err(error));
 }

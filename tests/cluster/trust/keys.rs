@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use chainfire::Client;
 use chainfire::auth::{ClusterKey, Credentials};
 use chainfire::client::{Error, Failure};
+use chainfire::wait::eventually;
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, chainfire, cluster_key_file, eventually, root_credentials};
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, chainfire, cluster_key_file, root_credentials};
 
 fn with_own_key_file(count: usize) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::new(count);

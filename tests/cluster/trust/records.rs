@@ -4,9 +4,10 @@ use std::fs;
 
 use chainfire::Client;
 use chainfire::auth::Credentials;
+use chainfire::wait::eventually;
 
-use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, Node, eventually, root_credentials};
+use crate::cluster::backup::{done, refused, text};
+use crate::cluster::harness::{Cluster, Node, root_credentials};
 
 #[tokio::test]
 async fn puts_do_not_rotate_out_what_administrators_did() {

@@ -4,8 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::harness::{Cluster, chainfire, eventually};
-use crate::join::metric;
+use chainfire::wait::eventually;
+
+use crate::cluster::harness::{Cluster, chainfire};
+use crate::cluster::join::metric;
 
 const FAILING: &str = "chainfire_backup_failing";
 

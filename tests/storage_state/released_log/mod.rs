@@ -20,7 +20,7 @@ use chainfire::types::{
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::support::{apply, next_index, open, unhurried};
+use crate::storage_state::support::{apply, next_index, open, unhurried};
 
 #[derive(Serialize, Deserialize)]
 struct Recording {

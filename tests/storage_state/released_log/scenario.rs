@@ -12,10 +12,10 @@ use chainfire::types::{
 };
 
 use super::{Log, Step};
-use crate::shared_support::requests::{
+use crate::storage_state::support::{self, next_index};
+use crate::support::requests::{
     all_of, command, compact, delete, put, put_request, txn_delete, txn_put, txn_range,
 };
-use crate::support::{self, next_index};
 
 /// Limits that a short log reaches.
 pub(super) fn limits() -> ApplyLimits {

@@ -8,10 +8,8 @@ use chainfire::types::{
 
 use super::Log;
 use super::scenario::{anyone, put_many, write};
-use crate::shared_support::requests::{
-    all_of, command, compact, delete, put, put_request, txn_put,
-};
-use crate::support::{self, next_index};
+use crate::storage_state::support::{self, next_index};
+use crate::support::requests::{all_of, command, compact, delete, put, put_request, txn_put};
 
 /// The role with which release 0.3 records `auth enable`.
 const AUTH_ENABLED: &str = "@etcd-auth-enabled";

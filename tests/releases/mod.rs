@@ -6,8 +6,6 @@ mod directories;
 mod expected;
 mod failures;
 mod imports;
-#[path = "../support/launch.rs"]
-mod launch;
 mod newer;
 mod ports;
 mod site;

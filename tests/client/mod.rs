@@ -1,9 +1,5 @@
 //! The client against nodes that fail on command.
 
-#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-#![expect(clippy::unwrap_used, reason = "a test that meets an error fails, as it should")]
-
-#[cfg(feature = "cli")]
 mod command_line;
 mod endpoints;
 mod fake;

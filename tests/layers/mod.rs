@@ -7,15 +7,9 @@
 //! `circles` of its folders. `sizes` says how long functions may be,
 //! and `settings` that no key of the configuration is ignored.
 
-#[path = "floors/circles.rs"]
 mod circles;
-#[path = "floors/corridors.rs"]
 mod corridors;
-#[path = "floors/settings.rs"]
 mod settings;
-#[path = "floors/sizes.rs"]
-mod sizes;
-#[path = "floors/source.rs"]
 mod source;
 
 use std::fs;
@@ -37,6 +31,7 @@ const FLOORS: &[(u8, &[&str])] = &[
             "input",
             "runtime",
             "sha256",
+            "wait",
         ],
     ),
     (1, &["access", "machine", "auth", "consensus", "config", "telemetry", "net", "json"]),

@@ -2,13 +2,11 @@
 //!
 //! Every test has its own nodes, ports and directories; the processes end with the test, also when
 //! it panics. Nothing here waits for time to pass: it waits for a line, an answer or an exit, and
-//! gives up, with the nodes' logs, after [`harness::PATIENCE`] or [`launch::WAIT_MAX`].
+//! gives up, with the nodes' logs, after [`chainfire::wait::WAIT_MAX`].
 
 // Without debug assertions no node can be held, and what does so is not tested.
 #[cfg_attr(not(debug_assertions), allow(dead_code, unused_imports))]
 mod harness;
-#[path = "../support/launch.rs"]
-mod launch;
 
 mod access;
 mod addresses;
@@ -67,7 +65,8 @@ mod strangers;
 #[cfg(debug_assertions)]
 mod streams;
 mod together;
-#[cfg(all(debug_assertions, feature = "etcd"))]
+#[cfg(debug_assertions)]
 mod trouble;
+mod trust;
 mod typed_input;
 mod watching;

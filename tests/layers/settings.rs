@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::source::{source_files, tokens};
+use crate::layers::source::{source_files, tokens};
 
 /// Where the keys are declared, and given by flags of the command line.
 const DECLARED: [&str; 2] = ["config/sections.rs", "config/mod.rs"];

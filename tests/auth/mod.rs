@@ -1,6 +1,5 @@
 //! Signatures: published vectors, an independent implementation, and every way a request can be
 //! wrong.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 mod accepted;
 mod determinism;

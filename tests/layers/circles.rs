@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::Token;
-use crate::source::{OutwardPath, heads, outward_paths, source_files, tokens};
+use crate::layers::Token;
+use crate::layers::source::{OutwardPath, heads, outward_paths, source_files, tokens};
 
 /// The rooms that have folders, or may get some.
 const ROOMS: &[&str] = &[

@@ -3,9 +3,7 @@
 //! The seeds are fixed, so a run is the same everywhere; a failure names its seed and step. Set
 //! `CHAINFIRE_TEST_SEED` to explore another set of histories.
 
-mod clients;
 mod compared;
-mod generator;
 mod model;
 mod permissions;
 mod whole_sessions;
@@ -22,10 +20,10 @@ use chainfire::types::{
     RangeRequest, RequestName, Revision,
 };
 
+use crate::support::clients::Clients;
+use crate::support::generator::{Generator, Revisions};
 use crate::support::memory_view::MemoryView;
-use clients::Clients;
 use compared::{as_plain, difference, is_staged, masked_keys, name_of, pair};
-use generator::{Generator, Revisions};
 use model::{Model, State};
 use whole_sessions::WholeSessions;
 

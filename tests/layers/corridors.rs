@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::source::{heads, outward_paths, source_files, tokens};
+use crate::layers::source::{heads, outward_paths, source_files, tokens};
 
 /// The corridors of each room that keeps an order, from the ground up.
 const CORRIDORS: &[(&str, &[&str])] = &[(
@@ -112,7 +112,7 @@ fn objections(order: &[&str], handed_on: &HandedOn, relative: &Path, text: &str)
 }
 
 /// The names that a path takes from a room.
-fn inside((_, rest): (String, Option<&[crate::Token]>)) -> Vec<String> {
+fn inside((_, rest): (String, Option<&[crate::layers::Token]>)) -> Vec<String> {
     let names = rest.map(heads).unwrap_or_default();
     names.into_iter().map(|(name, _)| name).collect()
 }

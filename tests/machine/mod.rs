@@ -1,9 +1,6 @@
 //! The semantics of the store, a fact a test; random histories against a model of them; and the
 //! bytes in which the log and the state hold it all.
 
-#![cfg(feature = "server")]
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod access;
 mod bounded;
 mod broken_state;
@@ -15,15 +12,12 @@ mod leases;
 mod limits;
 mod members;
 mod node_registry;
-#[path = "../machine_properties/mod.rs"]
 mod properties;
 mod puts_and_deletes;
 mod ranges;
 mod sessions;
 mod signatures;
 mod store_records;
-#[path = "../support/mod.rs"]
-mod support;
 mod txns;
 
 use chainfire::machine::{StoredResponse, range};
@@ -32,13 +26,13 @@ use chainfire::types::{
     RangeResponse, TxnResponse,
 };
 
-use support::memory_view::MemoryView;
+use crate::support::memory_view::MemoryView;
 
 /// A store with these pairs, put in this order from revision 2 on.
 fn store_of(pairs: &[(&'static str, &'static str)]) -> MemoryView {
     let mut store = MemoryView::new();
     for (key, value) in pairs {
-        store.execute(support::requests::put(key, value)).unwrap();
+        store.execute(crate::support::requests::put(key, value)).unwrap();
     }
     store
 }

@@ -1,11 +1,8 @@
 //! The HTTP gateway of a real node, asked over sockets with raw requests.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod audit;
 mod conditions;
 mod etcd;
-#[cfg(feature = "etcd")]
 mod etcd_clients;
 mod keys;
 mod limits;

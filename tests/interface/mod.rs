@@ -13,8 +13,6 @@ mod deprecated;
 mod environment;
 mod http;
 mod json;
-#[path = "../support/launch.rs"]
-mod launch;
 mod metrics;
 mod output;
 mod program;
