@@ -21,6 +21,8 @@ pub struct Pages {
     rest: Option<RangeRequest>,
     /// Set once the first page is read, so that compaction cannot fail the later ones.
     pin: Option<HistoryPin>,
+    /// The store's revision when the first page was read.
+    revision: Option<u64>,
 }
 
 impl Pages {
@@ -31,7 +33,8 @@ impl Pages {
         within: Duration,
         range: RangeRequest,
     ) -> Self {
-        Self { service: Arc::clone(service), caller, within, rest: Some(range), pin: None }
+        let service = Arc::clone(service);
+        Self { service, caller, within, rest: Some(range), pin: None, revision: None }
     }
 
     /// Restarts at the first page of `range`, and keeps the pin on the revision that was read.
@@ -54,6 +57,8 @@ impl Pages {
     pub async fn next(&mut self) -> Result<Option<RangeResponse>, RequestError> {
         let Some(request) = self.rest.take() else { return Ok(None) };
         let mut page = self.read(&request).await?;
+        // A client watches from this revision on, so it must not be ahead of the pairs.
+        page.revision = *self.revision.get_or_insert(page.revision);
         let pairs = page.kvs.len() as u64;
         let is_full = request.limit != 0 && pairs >= request.limit;
         if let Some(last) = page.kvs.last().filter(|_| page.more && !is_full) {

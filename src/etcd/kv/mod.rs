@@ -1,9 +1,11 @@
 //! Reads and writes of keys.
 
 mod oversized;
+mod stream;
 mod whole;
 
-pub(super) use whole::{range, range_stream};
+pub(super) use stream::range_stream;
+pub(super) use whole::range;
 
 use std::time::Duration;
 

@@ -14,7 +14,6 @@
 //! - A response has the length that was announced, or it ends with an error.
 //! - A large response has at most three pages in memory: one is read, one waits, one is sent.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,9 +30,9 @@ use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
 use crate::etcd::convert::{pair, request_of_range, response_of_range};
 use crate::etcd::failure::Failure;
-use crate::etcd::message::{Framed, Requests, Responses, encode};
+use crate::etcd::message::{Framed, Responses, encode};
 use crate::etcd::wire::etcdserverpb::{
-    RangeRequest as RangeMessage, RangeResponse as ResponseMessage, RangeStreamResponse,
+    RangeRequest as RangeMessage, RangeResponse as ResponseMessage,
 };
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::runtime::Tasks;
@@ -176,39 +175,6 @@ fn exactly(bytes: usize, parts: Receiver<Result<Bytes, Failure>>) -> Responses {
         Some((part, (parts, left)))
     })
     .boxed()
-}
-
-/// Sends a range page by page, as it is read. Clients merge the parts, and take the count from the last.
-pub(in crate::etcd) fn range_stream(
-    api: Arc<Api>,
-    context: Context,
-    mut requests: Requests<RangeMessage>,
-) -> Responses<RangeStreamResponse> {
-    let (send, receive) = mpsc::channel(1);
-    api.service.tasks().clone().run_request("etcd-range", async move {
-        let Some(Ok(request)) = requests.next().await else { return };
-        let sent = async {
-            let (caller, within) = (context.caller()?, context.within);
-            let range = request_of_range(request)?;
-            let mut pages = Pages::new(&api.service, caller, within, range);
-            let mut count = None;
-            while let Some(mut page) = pages.next().await? {
-                let counted = *count.get_or_insert(page.count);
-                page.count = if pages.is_read() { counted } else { 0 };
-                let header = api.header(page.revision);
-                let range_response = Some(response_of_range(header, page));
-                if send.send(Ok(RangeStreamResponse { range_response })).await.is_err() {
-                    break;
-                }
-            }
-            Ok(())
-        };
-        if let Err(failure) = sent.await {
-            // The client may have gone.
-            let _ = send.send(Err(failure)).await;
-        }
-    });
-    unfold(receive, async |mut receive| Some((receive.recv().await?, receive))).boxed()
 }
 
 #[cfg(test)]
