@@ -28,6 +28,12 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
         Err(error) => return cannot_start(&StartError::Runtime(error)),
     };
     process::prepare(&config);
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this build is not optimized and is several times slower than a release build; for \
+             real use, build with 'cargo build --release'"
+        );
+    }
     let rejoins = discovery::is_automatic(&config).then(|| config.data_dir.clone());
     let is_etcd = config.etcd_mode.is_some();
     runtime.block_on(async {

@@ -23,7 +23,14 @@ pub(super) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let plan = Plan::from_arguments(arguments).map_err(CommandError::Usage)?;
-    let tally = measure(Native::connect(global, &plan).await?, &plan).await?;
+    let driver = Native::connect(global, &plan).await?;
+    if cfg!(debug_assertions) {
+        terminal.warn(
+            "this build is not optimized, so the results will be far too low; build the nodes and \
+             this command with 'cargo build --release'",
+        );
+    }
+    let tally = measure(driver, &plan).await?;
     if global.json() {
         terminal.json(&to_json(&tally))?;
     } else {
