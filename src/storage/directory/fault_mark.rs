@@ -20,9 +20,10 @@ use crate::storage::{StorageError, durable_file};
 /// The mark of one data directory.
 #[derive(Debug)]
 pub(in crate::storage) struct FaultMark {
-    file: File,
-    // Registers the file with the signal handler.
+    // Declared first so that it is dropped first. Otherwise the signal handler could write to a
+    // descriptor that has been closed and reused.
     _watch: Option<FaultRegistration>,
+    file: File,
 }
 
 impl FaultMark {
