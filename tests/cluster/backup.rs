@@ -12,7 +12,9 @@ use chainfire::client::SnapshotOpened;
 use chainfire::types::KeyValue;
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Load, Node, chainfire, cluster_key_file, dump};
+use crate::cluster::harness::{
+    Cluster, Load, Node, chainfire, cluster_key_file, dump, put_concurrently,
+};
 use crate::cluster::join::put_all;
 
 /// How far the revision of a restored cluster is moved up.
@@ -50,9 +52,11 @@ pub fn text(path: &Path) -> &str {
 async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved_up() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
-    for number in 0..200 {
-        client.put(format!("before/{number}"), vec![b'v'; 2_000]).await.expect("put");
-    }
+    put_concurrently(
+        &client,
+        (0..200).map(|number| (format!("before/{number}"), vec![b'v'; 2_000])),
+    )
+    .await;
     client.delete("before/0").await.expect("deleted");
     let before: Vec<KeyValue> = dump(&client).await.expect("read");
     let load = Load::start(&client, "load", 4);

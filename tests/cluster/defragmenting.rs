@@ -4,15 +4,17 @@ use chainfire::types::KeyRange;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::done;
-use crate::cluster::harness::{Cluster, Load, dump};
+use crate::cluster::harness::{Cluster, Load, dump, put_concurrently};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_gives_room_back_while_it_serves() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
-    for number in 0..200 {
-        client.put(format!("old/{number}"), vec![b'v'; 100_000]).await.expect("put");
-    }
+    put_concurrently(
+        &client,
+        (0..200).map(|number| (format!("old/{number}"), vec![b'v'; 100_000])),
+    )
+    .await;
     client.delete_range(KeyRange::prefix("old/")).await.expect("deleted");
     let last = client.put("after", "it").await.expect("put").revision;
     client.compact(last).await.expect("compacted");

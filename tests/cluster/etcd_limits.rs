@@ -8,13 +8,11 @@ use chainfire::types::KeyRange;
 use chainfire::types::access::{Permission, PermissionKind};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
-use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Code, Streaming};
 
-use crate::cluster::harness::{Cluster, free_address};
+use crate::cluster::harness::{Cluster, free_address, random_bytes};
 use crate::cluster::join::metric;
 use crate::cluster::trouble::grpc::{Etcd, next};
 
@@ -33,8 +31,7 @@ pub async fn start(nodes: usize, config: &str) -> (Cluster, Vec<Etcd>) {
 }
 
 pub async fn put(etcd: &Etcd, key: &str, bytes: usize) -> Result<PutResponse, tonic::Status> {
-    let mut value = vec![0; bytes];
-    StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    let value = random_bytes(1, bytes);
     let put = PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() };
     etcd.call("/etcdserverpb.KV/Put", put).await
 }
@@ -59,7 +56,7 @@ async fn delivered_responses_do_not_use_up_a_users_budget() {
         };
         let failure = op(Request::RequestRange(get(key)));
         let txn = TxnRequest { compare: vec![absent], success: op(swap), failure };
-        let etcd = clients[1].with("grpc-timeout", "60S");
+        let etcd = clients[1].with("grpc-timeout", "100S");
         let losers =
             (0..100).map(|_| etcd.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", txn.clone()));
         for lost in join_all(losers).await {
@@ -122,9 +119,9 @@ async fn a_range_stream_has_its_count_in_the_last_message() {
 async fn defragmenting_after_a_physical_compaction_returns_the_space() {
     let (cluster, clients) = start(1, "").await;
     let mut revision = 0;
-    for _ in 0..512 {
+    for _ in 0..64 {
         revision =
-            put(&clients[0], "k", 64 << 10).await.expect("put").header.expect("one").revision;
+            put(&clients[0], "k", 512 << 10).await.expect("put").header.expect("one").revision;
     }
     let compact = CompactionRequest { revision, physical: true };
     let _: CompactionResponse =

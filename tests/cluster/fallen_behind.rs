@@ -20,10 +20,6 @@ use crate::cluster::join::{check_equal, metric, put_all};
 const SMALL_LOG: &str = "[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n";
 /// The place of the follower, which never leads.
 const FOLLOWER: usize = 2;
-/// Rounds of the short version.
-const ROUNDS: usize = 1;
-/// How long the long version goes on.
-const SOAK: Duration = Duration::from_secs(300);
 
 /// Three nodes with small logs, led by the first; the last obeys holds.
 async fn small_logs() -> (Cluster, Holds, Client) {
@@ -133,11 +129,10 @@ async fn a_large_state_reaches_a_follower_without_a_file() {
 }
 
 /// A follower falls behind under a load of small writes, again and again.
-async fn falls_behind_again_and_again(writers: usize, goes_on: impl Fn(usize) -> bool) {
+async fn falls_behind_again_and_again(writers: usize, rounds: usize) {
     let (cluster, _holds, client) = small_logs().await;
     let load = Load::start(&client, "load/", writers);
-    let mut rounds = 0;
-    while goes_on(rounds) {
+    for _ in 0..rounds {
         lead(&client, "n1").await;
         let given = snapshots_given(&cluster);
         fall_behind(&cluster, &client).await;
@@ -150,7 +145,6 @@ async fn falls_behind_again_and_again(writers: usize, goes_on: impl Fn(usize) ->
             (cluster.status_of(FOLLOWER).await?.applied_index >= goal).then_some(())
         })
         .await;
-        rounds += 1;
     }
     let written = load.finish().await;
     assert!(written.failed.is_empty(), "{:?}", written.failed);
@@ -164,12 +158,11 @@ async fn falls_behind_again_and_again(writers: usize, goes_on: impl Fn(usize) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_falls_behind_under_load_is_seeded_anew() {
-    falls_behind_again_and_again(16, |rounds| rounds < ROUNDS).await;
+    falls_behind_again_and_again(16, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "five minutes of load"]
-async fn a_follower_that_falls_behind_for_five_minutes_is_seeded_anew_each_time() {
-    let end = tokio::time::Instant::now() + SOAK;
-    falls_behind_again_and_again(64, |_| tokio::time::Instant::now() < end).await;
+#[ignore = "takes minutes; the step `churn` runs it"]
+async fn long_run_of_a_follower_that_falls_behind_and_gets_a_snapshot() {
+    falls_behind_again_and_again(64, 30).await;
 }

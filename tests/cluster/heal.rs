@@ -10,15 +10,13 @@ use chainfire::types::KeyValue;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::{done, text};
-use crate::cluster::harness::{Cluster, Node, dump};
+use crate::cluster::harness::{Cluster, Node, dump, put_concurrently};
 
 const KEYS: usize = 200;
 
 async fn fill(client: &Client, prefix: &str) {
-    for number in 0..KEYS {
-        let key = format!("{prefix}-{number:04}");
-        client.put(key, format!("value {number}")).await.expect("written");
-    }
+    let pair = |number| (format!("{prefix}-{number:04}"), format!("value {number}").into_bytes());
+    put_concurrently(client, (0..KEYS).map(pair)).await;
 }
 
 /// The database file of the current epoch.

@@ -8,7 +8,7 @@ use chainfire::storage::Joining;
 use chainfire::types::{JoinPhase, JoinStatus, JoinTarget, MemberRole};
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds, Load, Node, chainfire, dump};
+use crate::cluster::harness::{Cluster, Holds, Load, Node, chainfire, dump, random_bytes};
 
 /// So slow that a snapshot of [`fill_slowly`] takes several seconds.
 const SLOW: &str = "[snapshot]\ntransfer_bytes_per_second = 1048576\n";
@@ -26,14 +26,8 @@ async fn fill_slowly(client: &Client) {
 }
 
 pub async fn put_all(client: &Client, pairs: u64, bytes: usize) {
-    let mut seed = 7_u64;
     for number in 0..pairs {
-        let value: Vec<u8> = (0..bytes)
-            .map(|_| {
-                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (seed >> 56) as u8
-            })
-            .collect();
+        let value = random_bytes(number, bytes);
         client.put(format!("key/{number:04}"), value).await.expect("acknowledged");
     }
 }
@@ -362,37 +356,30 @@ async fn no_step_begins_until_the_one_before_has_ended() {
     cluster.nodes[joining].wait_ready();
 }
 
-/// How long the long version of coming and going goes on.
-const SOAK: Duration = Duration::from_secs(300);
-
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_come_and_go_under_load() {
-    come_and_go(|round| round < 2).await;
+    come_and_go(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "five minutes of joins and removals"]
-async fn nodes_come_and_go_under_load_for_five_minutes() {
-    let end = tokio::time::Instant::now() + SOAK;
-    come_and_go(|_| tokio::time::Instant::now() < end).await;
+#[ignore = "takes minutes; the step `churn` runs it"]
+async fn long_run_of_joins_and_removals_under_load() {
+    come_and_go(100).await;
 }
 
 /// Joins and removals one after the other under load.
-async fn come_and_go(goes_on: impl Fn(usize) -> bool) {
+async fn come_and_go(rounds: usize) {
     let mut cluster = Cluster::of_one();
     let client = cluster.client();
     let load = Load::start(&client, "load/", 4);
-    let mut round = 0;
-    while goes_on(round) {
+    for round in 0..rounds {
         let name = format!("m{round}");
         let place = cluster.join(&name);
         load.wait_for_more(20).await;
         client.cluster().remove(name).await.expect("removed");
         assert_eq!(cluster.nodes[place].wait_exit().code(), Some(13));
         cluster.nodes.pop();
-        round += 1;
     }
-    println!("{round} rounds");
     let written = load.finish().await;
     assert!(written.failed.is_empty(), "{:?}", written.failed);
     written.check(&client, "load/").await;

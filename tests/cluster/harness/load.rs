@@ -3,19 +3,51 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use chainfire::client::Client;
 use chainfire::types::KeyValue;
 use chainfire::wait::eventually;
+use futures_util::{StreamExt as _, stream};
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 use super::cluster::dump;
 
-/// Some writers under way. Every key is written once, with a value of its own.
+/// Writers run at full speed for this many writes after their start and after each wait for them.
+/// That is when tests inject their faults.
+const BURST_WRITES: u64 = 100;
+/// Between bursts, a writer pauses this long after each write. Otherwise it would occupy a processor
+/// for as long as the test waits for a timer.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Running writers. Every key is written once, with a value of its own.
 pub struct Load {
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicU64>,
+    progress: Arc<Progress>,
     writers: Vec<JoinHandle<Written>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    stop: AtomicBool,
+    acknowledged: AtomicU64,
+    /// The number of acknowledged writes that the test last waited for.
+    goal: AtomicU64,
+}
+
+/// Puts the pairs concurrently, which lets them share log entries.
+pub async fn put_concurrently(client: &Client, pairs: impl Iterator<Item = (String, Vec<u8>)>) {
+    let put = async |(key, value)| drop(client.put(key, value).await.expect("acknowledged"));
+    stream::iter(pairs).for_each_concurrent(16, put).await;
+}
+
+/// Returns bytes that do not compress.
+pub fn random_bytes(seed: u64, length: usize) -> Vec<u8> {
+    let mut bytes = vec![0; length];
+    StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);
+    bytes
 }
 
 /// What the writers were told.
@@ -32,29 +64,29 @@ pub struct Written {
 impl Load {
     /// Starts `writers` tasks, each writing one key after the other under `prefix`.
     pub fn start(client: &Client, prefix: &str, writers: usize) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let acknowledged = Arc::new(AtomicU64::new(0));
-        let writers = (0..writers)
-            .map(|writer| {
-                let (client, stop, acknowledged) =
-                    (client.clone(), stop.clone(), acknowledged.clone());
-                let prefix = format!("{prefix}/{writer:03}");
-                tokio::spawn(write_on(client, prefix, stop, acknowledged))
-            })
-            .collect();
-        Self { stop, acknowledged, writers }
+        let progress = Arc::new(Progress::default());
+        let start = |writer| {
+            tokio::spawn(write_on(
+                client.clone(),
+                format!("{prefix}/{writer:03}"),
+                progress.clone(),
+            ))
+        };
+        Self { writers: (0..writers).map(start).collect(), progress }
     }
 
     /// Waits until so many more writes were acknowledged.
     pub async fn wait_for_more(&self, count: u64) {
-        let goal = self.acknowledged.load(Ordering::Relaxed) + count;
-        let reached = async || (self.acknowledged.load(Ordering::Relaxed) >= goal).then_some(());
+        let acknowledged = || self.progress.acknowledged.load(Ordering::Relaxed);
+        let goal = acknowledged() + count;
+        self.progress.goal.store(goal, Ordering::Relaxed);
+        let reached = async || acknowledged() >= goal;
         eventually("more writes are acknowledged", reached).await;
     }
 
     /// Ends the writers and answers what they were told.
     pub async fn finish(self) -> Written {
-        self.stop.store(true, Ordering::Relaxed);
+        self.progress.stop.store(true, Ordering::Relaxed);
         let mut all = Written::default();
         for writer in self.writers {
             let written = writer.await.expect("no writer panics");
@@ -66,12 +98,8 @@ impl Load {
     }
 }
 
-async fn write_on(
-    client: Client,
-    prefix: String,
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicU64>,
-) -> Written {
+async fn write_on(client: Client, prefix: String, progress: Arc<Progress>) -> Written {
+    let Progress { stop, acknowledged, goal } = &*progress;
     let mut written = Written::default();
     for number in 0u64.. {
         if stop.load(Ordering::Relaxed) {
@@ -85,6 +113,9 @@ async fn write_on(
             }
             Err(error) if error.is_unknown() => drop(written.unknown.insert(key, value)),
             Err(error) => written.failed.push(error.to_string()),
+        }
+        if acknowledged.load(Ordering::Relaxed) > goal.load(Ordering::Relaxed) + BURST_WRITES {
+            sleep(PAUSE).await;
         }
     }
     written

@@ -15,7 +15,7 @@ pub use cluster::{Cluster, dump};
 pub use command::{chainfire, chainfire_with_input, command};
 pub use holds::Holds;
 pub use keys::{cluster_key_file, root_credentials, root_credentials_file};
-pub use load::Load;
+pub use load::{Load, put_concurrently, random_bytes};
 pub use node::Node;
 pub use ports::free_address;
 pub use proxy::{Link, Proxy};
