@@ -79,6 +79,8 @@
 
 // These macros panic when the stream cannot be written.
 #![cfg_attr(not(test), deny(clippy::print_stderr, clippy::print_stdout))]
+// The limit is in clippy.toml. A test may be a longer script.
+#![cfg_attr(not(test), deny(clippy::too_many_lines))]
 
 // The crate's promise.
 pub mod auth;
@@ -157,7 +159,7 @@ pub mod telemetry;
 #[doc(hidden)]
 pub mod wait;
 
-/// The README's example compiles.
+/// The examples in the guide to the Rust client compile.
 #[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
+#[doc = include_str!("../docs/rust-client.md")]
+struct ClientGuide;
