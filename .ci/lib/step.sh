@@ -17,6 +17,21 @@ target_directory() {
     cargo metadata --format-version 1 --no-deps --locked | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
 
+# when_idle COMMAND...: for compilers, which then use only the processor time that running tests leave.
+when_idle() {
+    chrt --idle 0 "$@"
+}
+
+# cargo_lint SUBCOMMAND...: Cargo locks its build directory, so the linters have their own and never make a test wait.
+# They run none of the C code, so it is not optimized.
+cargo_lint() {
+    when_idle env CARGO_TARGET_DIR="$(lint_directory)" CFLAGS=-O0 cargo "$@"
+}
+
+lint_directory() {
+    echo "$(target_directory)/lint"
+}
+
 clean_up() {
     local pid
     for pid in $(jobs -pr); do

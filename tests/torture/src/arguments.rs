@@ -56,14 +56,14 @@ pub struct Arguments {
 
 const USAGE: &str = "usage: torture list
        torture NEMESIS [options]       one nemesis
-       torture mix [options]           nemeses in turn, drawn from the seed, for --seconds
+       torture mix [options]           --count nemeses in turn, drawn from the seed
        torture upgrade --previous PATH a rolling upgrade from that binary, and back
        torture plan [options]          what `mix` would do
        torture flips [options]         --count single-bit flips in what a node has on its disk
        torture planted [options]       each fault the binary was built with, and the same without
        torture lasting [--only ROW]    faults that never heal; the majority must keep serving
        torture small-disks [--mib N]   overwrites on disks of 1 GiB
-       torture soak --seconds N        memory, disk and descriptors must level off
+       torture soak --count N          memory, disk and descriptors must level off within N rounds
        torture sessions|sessions-client [options]
        torture etcd                    distances and outages for etcd (ETCD_BIN: its folder)
 options: --seed N  --seconds N  --count N  --bin PATH  --load PERCENT  --fault NAME

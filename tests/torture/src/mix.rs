@@ -1,4 +1,4 @@
-//! Nemeses in turn for a given time. The plan is drawn from the seed and printed first.
+//! A given number of nemeses in turn. The plan is drawn from the seed and printed first.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -7,9 +7,8 @@ use crate::arguments::Arguments;
 use crate::nemesis::{self, Nemesis};
 use crate::random::{Rng, Stream};
 
-/// How long the faults of one run last, and what a run takes besides: start, settling, checks.
+/// How long the faults of one run last.
 const RUN_SECONDS: u64 = 12;
-const AROUND_SECONDS: u64 = 10;
 
 /// One run of a plan.
 pub struct Planned {
@@ -20,7 +19,7 @@ pub struct Planned {
 /// Every nemesis of the mix, in an order that the seed chooses, again and again.
 pub fn plan(arguments: &Arguments) -> Vec<Planned> {
     let mut rng = Rng::stream(arguments.seed, Stream::Plan, 0);
-    let runs = (arguments.seconds / (RUN_SECONDS + AROUND_SECONDS)).max(1);
+    let runs = arguments.count.max(1);
     let mut plan = vec![];
     while (plan.len() as u64) < runs {
         let mut round: Vec<&'static Nemesis> =
@@ -104,7 +103,7 @@ mod tests {
     #[test]
     fn a_seed_repeats_a_plan() {
         let given = |seed: &str| {
-            let words = ["mix", "--seed", seed, "--seconds", "3600"].map(str::to_owned);
+            let words = ["mix", "--seed", seed, "--count", "160"].map(str::to_owned);
             let plan = plan(&Arguments::parse(words.into_iter()).unwrap());
             plan.iter().map(|p| (p.nemesis.name, p.seed)).collect::<Vec<_>>()
         };

@@ -6,7 +6,7 @@
 
 use std::error::Error;
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chainfire::types::KeyRange;
 use chainfire::types::limits::{SESSION_GRACE_MS, SESSIONS_PER_USER_MAX};
@@ -19,7 +19,7 @@ use crate::etcd::Etcd;
 use crate::random::{Rng, Stream};
 use crate::world::World;
 
-/// History, log and audit files reach their limits within the warm-up of a 30-minute run.
+/// History, log and audit files reach their limits within the warm-up of a run of 7,500 rounds.
 const CONFIG: &str = "[history]\nkeep_s = 20\nkeep_revisions = 200\n\
                       [raft]\nsnapshot_every_entries = 1000\nlog_kept_entries = 300\n\
                       [audit]\nfile_bytes_max = 65536\n";
@@ -33,11 +33,11 @@ const VALUE_BYTES_MAX: usize = 8 * 1_024;
 const MEASURES: [(&str, u64); 3] =
     [("anonymous memory, KiB", 4_096), ("disk, KiB", 2_048), ("descriptors", 4)];
 
-/// Runs for `--seconds`; returns whether everything levelled off.
+/// Runs `--count` rounds; returns whether everything levelled off.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     let machines = Machines::plain(3, 3).configured(CONFIG);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
-    println!("seed {}; {} s", arguments.seed, arguments.seconds);
+    println!("seed {}; {} rounds", arguments.seed, arguments.count);
     match churn(&mut c, arguments).await {
         Ok(samples) => judge(&mut c, &samples),
         Err(error) => c.surprise(error.to_string()),
@@ -52,9 +52,8 @@ async fn churn(c: &mut Cluster, arguments: &Arguments) -> Result<Vec<Sample>, Bo
     c.bootstrap().await?;
     fill_tables(c).await?;
     let mut rng = Rng::stream(arguments.seed, Stream::Crew, 0);
-    let until = Instant::now() + Duration::from_secs(arguments.seconds);
     let mut samples = vec![];
-    while Instant::now() < until && c.surprises.is_empty() {
+    while (samples.len() as u64) < arguments.count && c.surprises.is_empty() {
         timeout(ROUND_MAX, round(c, samples.len(), &mut rng)).await??;
         c.rest(ROUND_EVERY_MS).await;
         samples.push([measure(c, 0)?, measure(c, 1)?, measure(c, 2)?]);
