@@ -182,7 +182,7 @@ pub(super) async fn user_get(
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Failure> {
     if request.name == ROOT && api.lacks_root(context).await? {
-        return Err(Failure::told(
+        return Err(Failure::custom(
             tonic::Code::FailedPrecondition,
             "etcdserver: user name not found",
         ));

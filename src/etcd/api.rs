@@ -44,11 +44,11 @@ const LARGE_RESPONSE_BYTES: usize = 4 * ANSWER_BYTES_MAX;
 const LARGE_RESPONSES_MAX: usize = LARGE_RESPONSE_BYTES_MAX / LARGE_RESPONSE_BYTES;
 
 /// A response that is fully buffered in memory may have 1/N of `range_bytes_max`.
-const HELD_PARTS: u64 = 8;
+const BUFFERED_SHARE: u64 = 8;
 /// The minimum size limit of such a response, however low `range_bytes_max` is.
-const HELD_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
+const BUFFERED_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
 /// The maximum number of fully buffered responses to unary calls.
-const HELD_RESPONSES_MAX: usize = 2;
+const BUFFERED_RESPONSES_MAX: usize = 2;
 
 /// How much a message may exceed the largest request and still be read. Such a message is then
 /// refused with etcd's error for an oversized request.
@@ -113,7 +113,7 @@ pub struct Api {
     pub(super) mode: EtcdMode,
     pub(super) tokens: Tokens,
     /// Limits how many multi-page responses are fully buffered at a time. Others wait.
-    pub(super) held_responses: Arc<Semaphore>,
+    pub(super) buffered_responses: Arc<Semaphore>,
     /// Limits how many multi-page responses are streamed at a time. Others wait.
     pub(super) large_responses: Arc<Semaphore>,
     pub(super) metrics: NodeMetrics,
@@ -166,7 +166,7 @@ impl Api {
             kept_revisions: parts.kept_revisions,
             peer_scheme: parts.peer_scheme,
             mode: parts.mode,
-            held_responses: Arc::new(Semaphore::new(HELD_RESPONSES_MAX)),
+            buffered_responses: Arc::new(Semaphore::new(BUFFERED_RESPONSES_MAX)),
             large_responses,
             metrics,
             request_budget,
@@ -210,8 +210,8 @@ impl Api {
     }
 
     /// Returns the size limit of a fully buffered response, in bytes.
-    pub(super) fn held_bytes_max(&self) -> usize {
-        to_usize((self.range_bytes_max / HELD_PARTS).max(HELD_BYTES_MIN))
+    pub(super) fn buffered_bytes_max(&self) -> usize {
+        to_usize((self.range_bytes_max / BUFFERED_SHARE).max(BUFFERED_BYTES_MIN))
     }
 
     /// Applies a write at most once, and retries while its outcome is unknown.

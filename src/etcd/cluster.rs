@@ -172,7 +172,7 @@ pub(super) async fn update(
         Some(_) => {
             let text =
                 "etcdserver: the member has not joined yet; wait, or remove it and add it again";
-            return Err(Failure::told(tonic::Code::FailedPrecondition, text));
+            return Err(Failure::custom(tonic::Code::FailedPrecondition, text));
         }
     }
     api.set_peer_urls(context, member.id, request.peer_ur_ls).await?;

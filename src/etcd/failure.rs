@@ -116,7 +116,7 @@ impl Failure {
             "etcdserver: the response exceeds {bytes_max} bytes; read in pages with a limit, or raise \
              range_bytes_max in the section [etcd] of the node's configuration"
         );
-        Self::told(Code::ResourceExhausted, text).of_limit("etcd.range_bytes_max")
+        Self::custom(Code::ResourceExhausted, text).of_limit("etcd.range_bytes_max")
     }
 
     /// Returns the limit that was exceeded.
@@ -125,14 +125,14 @@ impl Failure {
     }
 
     /// Creates an error that etcd does not have, with a text that says what to do.
-    pub(super) fn told(code: Code, text: impl Into<String>) -> Self {
+    pub(super) fn custom(code: Code, text: impl Into<String>) -> Self {
         Self { code, text: Cow::Owned(text.into()), limit: None }
     }
 
     /// Creates an error that ends a stream so that clients reopen it, at another member if they
     /// know one.
     pub(super) fn resumable(reason: &impl Display) -> Self {
-        Self::told(Code::Unavailable, format!("etcdserver: {reason}"))
+        Self::custom(Code::Unavailable, format!("etcdserver: {reason}"))
     }
 
     /// Converts the error that ended a watcher's stream. It avoids `no leader`, because another
@@ -234,7 +234,7 @@ impl From<OperationError> for Failure {
                 Self::new(Code::OutOfRange, "etcdserver: too large lease TTL")
             }
             Error::PermissionDenied { reason } if reason == READ_ONLY => {
-                Self::told(Code::FailedPrecondition, format!("etcdserver: {reason}"))
+                Self::custom(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             Error::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             Error::Access(error) => error.into(),
@@ -245,27 +245,29 @@ impl From<OperationError> for Failure {
             | Error::TooManyResponsesKept { .. }
             | Error::TooManySignatures { .. }
             | Error::TooManyDeletes { .. } => Self::TOO_MANY_REQUESTS.of_limit("writes_in_flight"),
-            Error::KeyTooLong { .. } => told(Code::InvalidArgument, &error).of_limit("key_bytes"),
+            Error::KeyTooLong { .. } => custom(Code::InvalidArgument, &error).of_limit("key_bytes"),
             Error::NestedTooDeep { .. } => {
-                told(Code::InvalidArgument, &error).of_limit("txn_depth")
+                custom(Code::InvalidArgument, &error).of_limit("txn_depth")
             }
             Error::TooManyKeysVisited { .. } => {
-                told(Code::InvalidArgument, &error).of_limit(KEYS_VISITED)
+                custom(Code::InvalidArgument, &error).of_limit(KEYS_VISITED)
             }
             Error::IgnoredFieldGiven | Error::InvalidLeaseId { .. } => {
-                told(Code::InvalidArgument, &error)
+                custom(Code::InvalidArgument, &error)
             }
             Error::ResponseTooLarge { .. } => {
-                told(Code::ResourceExhausted, &error).of_limit(RESPONSE_BYTES)
+                custom(Code::ResourceExhausted, &error).of_limit(RESPONSE_BYTES)
             }
-            Error::TooManyLeases { .. } => told(Code::ResourceExhausted, &error).of_limit("leases"),
-            other => told(Code::FailedPrecondition, &other),
+            Error::TooManyLeases { .. } => {
+                custom(Code::ResourceExhausted, &error).of_limit("leases")
+            }
+            other => custom(Code::FailedPrecondition, &other),
         }
     }
 }
 
-fn told(code: Code, error: &OperationError) -> Failure {
-    Failure::told(code, format!("etcdserver: {error}"))
+fn custom(code: Code, error: &OperationError) -> Failure {
+    Failure::custom(code, format!("etcdserver: {error}"))
 }
 
 impl From<AccessError> for Failure {
@@ -285,16 +287,16 @@ impl From<AccessError> for Failure {
                 invalid("etcdserver: invalid auth management")
             }
             AccessError::Invalid { .. } => {
-                Self::told(Code::InvalidArgument, format!("etcdserver: {error}"))
+                Self::custom(Code::InvalidArgument, format!("etcdserver: {error}"))
             }
             AccessError::TooMany { .. } => {
-                Self::told(Code::FailedPrecondition, format!("etcdserver: {error}"))
+                Self::custom(Code::FailedPrecondition, format!("etcdserver: {error}"))
                     .of_limit("users_and_roles")
             }
             AccessError::KeyNotFound { .. }
             | AccessError::KeyExists { .. }
             | AccessError::TooManyKeys { .. } => {
-                Self::told(Code::FailedPrecondition, format!("etcdserver: {error}"))
+                Self::custom(Code::FailedPrecondition, format!("etcdserver: {error}"))
             }
         }
     }
@@ -313,14 +315,14 @@ impl From<RequestError> for Failure {
             }
             RequestError::DeadlinePassed => Self::TIMED_OUT,
             RequestError::Invalid { reason } => {
-                Self::told(Code::InvalidArgument, format!("etcdserver: {reason}"))
+                Self::custom(Code::InvalidArgument, format!("etcdserver: {reason}"))
             }
             RequestError::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             RequestError::Refused { reason } => {
                 // The leader, which may run any release, wrote this text. Drop the advice about
                 // `--force`, which etcd's clients do not have.
                 let reason = reason.split(", or give --force").next().unwrap_or_default();
-                Self::told(Code::FailedPrecondition, format!("etcdserver: {reason}"))
+                Self::custom(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             RequestError::NoSpace { .. } => {
                 Self::new(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded")
@@ -340,7 +342,7 @@ impl From<WatchEnd> for Failure {
                 invalid("mvcc: duplicate watch ID provided on the WatchStream")
             }
             WatchEnd::EmptyRange => invalid("mvcc: watcher range is empty"),
-            WatchEnd::InvalidRange { reason } => Self::told(Code::InvalidArgument, reason),
+            WatchEnd::InvalidRange { reason } => Self::custom(Code::InvalidArgument, reason),
         }
     }
 }

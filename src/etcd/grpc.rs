@@ -100,7 +100,7 @@ impl StreamingService<Bytes> for Call {
 }
 
 fn requests(messages: Streaming<Bytes>) -> Requests {
-    let failure = |status: Status| Failure::told(status.code(), status.message());
+    let failure = |status: Status| Failure::custom(status.code(), status.message());
     messages.map(move |message| message.map_err(failure)).boxed()
 }
 

@@ -52,13 +52,13 @@ impl Types {
             DynamicMessage::deserialize_with_options(self.request.clone(), &mut reader, &options);
         let message = message.and_then(|message| reader.end().map(|()| message));
         let message = message
-            .map_err(|error| Failure::told(Code::InvalidArgument, format!("json: {error}")))?;
+            .map_err(|error| Failure::custom(Code::InvalidArgument, format!("json: {error}")))?;
         Ok(message.encode_to_vec().into())
     }
 
     /// Writes a response with the field names of the definitions.
     pub(super) fn write(&self, response: Bytes) -> Result<Vec<u8>, Failure> {
-        let failure = |error: String| Failure::told(Code::Internal, error);
+        let failure = |error: String| Failure::custom(Code::Internal, error);
         let message = DynamicMessage::decode(self.response.clone(), response);
         let message = message.map_err(|error| failure(error.to_string()))?;
         let options = SerializeOptions::new().use_proto_field_name(true);

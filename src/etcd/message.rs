@@ -33,13 +33,16 @@ pub(super) struct Framed {
 
 impl Framed {
     /// Frames a message.
-    pub(super) fn whole(message: &impl Message) -> Self {
+    pub(super) fn complete(message: &impl Message) -> Self {
         Self { begin: frame(message, 0), rest: None }
     }
 
     /// Frames a message that holds `permit`, if there is one, until it has been sent.
-    pub(super) fn held(message: &impl Message, permit: Option<OwnedSemaphorePermit>) -> Self {
-        let Some(permit) = permit else { return Self::whole(message) };
+    pub(super) fn with_permit(
+        message: &impl Message,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Self {
+        let Some(permit) = permit else { return Self::complete(message) };
         Self { begin: holding(frame(message, 0), permit), rest: None }
     }
 
@@ -82,7 +85,7 @@ fn frame(message: &impl Message, rest_bytes: usize) -> Bytes {
 /// Decodes a request.
 pub(super) fn decode<T: Message + Default>(message: Bytes) -> Result<T, Failure> {
     let decoded = T::decode(message);
-    decoded.map_err(|error| Failure::told(Code::Internal, format!("malformed message: {error}")))
+    decoded.map_err(|error| Failure::custom(Code::Internal, format!("malformed message: {error}")))
 }
 
 /// Encodes a response.

@@ -85,7 +85,7 @@ macro_rules! unary {
             handler: Handler::Unary(|api, context, message| {
                 Box::pin(async move {
                     let response = $handler(&api, &context, decode(message)?).await?;
-                    Ok(Framed::whole(&response))
+                    Ok(Framed::complete(&response))
                 })
             }),
         }

@@ -88,7 +88,7 @@ impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for LimitedBody<B
                 Poll::Ready(Some(self.take(bytes).map(|()| frame)))
             }
             Poll::Ready(Some(Err(error))) => {
-                Poll::Ready(Some(Err(Failure::told(Code::Cancelled, error.to_string()))))
+                Poll::Ready(Some(Err(Failure::custom(Code::Cancelled, error.to_string()))))
             }
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => {

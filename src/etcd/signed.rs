@@ -35,7 +35,7 @@ impl Api {
         let Some(keyring) = self.keyring.as_ref().filter(|_| is_signed) else { return Ok(None) };
         if !method.accepts_signatures() {
             let text = "etcdserver: this call needs a token; get one from /v3/auth/authenticate";
-            return Err(Failure::told(Code::Unauthenticated, text));
+            return Err(Failure::custom(Code::Unauthenticated, text));
         }
         let lines = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
         let headers: Vec<_> = lines.collect();
@@ -65,6 +65,6 @@ fn now() -> AmzDate {
 
 impl From<AuthError> for Failure {
     fn from(error: AuthError) -> Self {
-        Self::told(Code::Unauthenticated, format!("etcdserver: {error}"))
+        Self::custom(Code::Unauthenticated, format!("etcdserver: {error}"))
     }
 }

@@ -70,7 +70,7 @@ async fn call(
 /// Reads the only message of a request into its own allocation. The state keeps slices of it for a
 /// long time, and they would otherwise pin the connection's whole buffer.
 async fn read(body: &mut LimitedBody, bytes_max: usize, is_gzip: bool) -> Result<Bytes, Failure> {
-    let malformed = |text: &str| Failure::told(Code::Internal, text);
+    let malformed = |text: &str| Failure::custom(Code::Internal, text);
     let mut frame = Vec::new();
     while let Some(next) = body.frame().await {
         let Ok(data) = next?.into_data() else { break };
@@ -79,7 +79,7 @@ async fn read(body: &mut LimitedBody, bytes_max: usize, is_gzip: bool) -> Result
         let length = (&head[1..]).get_u32() as usize;
         if head[0] != 0 && !is_gzip {
             let text = "grpc: unsupported compression; use gzip or identity";
-            return Err(Failure::told(Code::Unimplemented, text));
+            return Err(Failure::custom(Code::Unimplemented, text));
         }
         check_length(length, bytes_max)?;
         if frame.len() > FRAME_HEAD_BYTES + length {
@@ -118,7 +118,7 @@ fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
         return Ok(());
     }
     let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
-    Err(Failure::told(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max"))
+    Err(Failure::custom(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max"))
 }
 
 /// A message, followed by the trailers with the call's status.

@@ -39,7 +39,7 @@ impl Pages {
 
     /// Restarts at the first page of `range`, and keeps the pin on the revision that was read.
     #[must_use]
-    pub fn again(self, range: RangeRequest) -> Self {
+    pub fn restart(self, range: RangeRequest) -> Self {
         Self { rest: Some(range), ..self }
     }
 
@@ -68,7 +68,7 @@ impl Pages {
                 limit: request.limit.saturating_sub(pairs),
                 ..request
             };
-            let rest = at(rest, page.revision);
+            let rest = at_revision(rest, page.revision);
             self.pin.get_or_insert_with(|| self.service.pin_history(rest.revision)).renew();
             self.rest = Some(rest);
         }
@@ -98,7 +98,7 @@ impl Pages {
 
 /// Returns a request that continues a range first read at `revision`. A request that specifies its
 /// own revision keeps it.
-pub fn at(request: RangeRequest, revision: u64) -> RangeRequest {
+pub fn at_revision(request: RangeRequest, revision: u64) -> RangeRequest {
     let revision = if request.revision == 0 { revision } else { request.revision };
     RangeRequest { revision, skip_count: true, serializable: true, ..request }
 }

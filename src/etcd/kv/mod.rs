@@ -1,11 +1,11 @@
-//! Reads and writes of keys.
+//! etcd's KV service: reads and writes of keys.
 
 mod oversized;
+mod range;
 mod stream;
-mod whole;
 
+pub(super) use range::range;
 pub(super) use stream::range_stream;
-pub(super) use whole::range;
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use super::{Api, failure::Failure};
 use crate::types::{self, CompactRequest, Operation, OperationResponse};
 use oversized::execute;
 
-/// How often a physical compaction looks whether it is done.
+/// How often a physical compaction polls for its completion.
 const PHYSICAL_POLL: Duration = Duration::from_millis(20);
 
 pub(super) async fn put(
@@ -32,11 +32,11 @@ pub(super) async fn put(
     request: PutRequest,
 ) -> Result<Framed, Failure> {
     let operation = Operation::Put(request_of_put(request)?);
-    let (OperationResponse::Put(put), room) = execute(api, context, operation).await? else {
+    let (OperationResponse::Put(put), permit) = execute(api, context, operation).await? else {
         return Err(Failure::OUTCOME_UNKNOWN);
     };
     let response = PutResponse { header: api.header(put.revision), prev_kv: put.prev_kv.map(pair) };
-    Ok(Framed::held(&response, room))
+    Ok(Framed::with_permit(&response, permit))
 }
 
 pub(super) async fn delete_range(
@@ -47,7 +47,7 @@ pub(super) async fn delete_range(
     let DeleteRangeRequest { key, range_end, prev_kv } = request;
     let request = types::DeleteRangeRequest { range: key_range(key, range_end)?, prev_kv };
     let executed = execute(api, context, Operation::DeleteRange(request)).await?;
-    let (OperationResponse::DeleteRange(delete), room) = executed else {
+    let (OperationResponse::DeleteRange(delete), permit) = executed else {
         return Err(Failure::OUTCOME_UNKNOWN);
     };
     let response = DeleteRangeResponse {
@@ -55,7 +55,7 @@ pub(super) async fn delete_range(
         deleted: to_i64(delete.deleted),
         prev_kvs: delete.prev_kvs.into_iter().map(pair).collect(),
     };
-    Ok(Framed::held(&response, room))
+    Ok(Framed::with_permit(&response, permit))
 }
 
 pub(super) async fn txn(
@@ -64,16 +64,16 @@ pub(super) async fn txn(
     request: TxnRequest,
 ) -> Result<Framed, Failure> {
     let request = request_of_txn(request, to_usize(api.config.txn_operations_max))?;
-    let (OperationResponse::Txn(txn), room) =
+    let (OperationResponse::Txn(txn), permit) =
         execute(api, context, Operation::Txn(request)).await?
     else {
         return Err(Failure::OUTCOME_UNKNOWN);
     };
-    Ok(Framed::held(&response_of_txn(api.header(txn.revision), txn), room))
+    Ok(Framed::with_permit(&response_of_txn(api.header(txn.revision), txn), permit))
 }
 
-/// Answers when the compaction is ordered. With `physical`, it waits until the history has left this
-/// node's disk.
+/// Compacts the history, and responds once the compaction is applied. With `physical`, it also
+/// waits until the history has been removed from this node's disk.
 pub(super) async fn compact(
     api: &Api,
     context: &Context,

@@ -1,11 +1,11 @@
 //! Writes and transactions whose response is too large to go through the log.
 //!
 //! ```text
-//!   refused, nothing applied -> wait for room -> would the response fit?
-//!       -> write without asking for pairs -> compute the response from the revision before
+//!   refused, nothing applied -> acquire a permit -> check that the response would fit
+//!       -> write without requesting pairs -> compute the response from the previous revision
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - A response that exceeds the limit is refused before anything is written.
 //! - After the write, every failure is reported as an unknown outcome.
 
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::etcd::Api;
 use crate::etcd::context::Context;
 use crate::etcd::failure::{Failure, KEYS_VISITED, RESPONSE_BYTES};
-use crate::service::WholeTxn;
+use crate::service::EvaluateTxn;
 use crate::types::limits::KEY_BYTES_MAX;
 use crate::types::{
     DeleteRangeRequest, DeleteRangeResponse, KeyRange, Operation, OperationError,
@@ -24,18 +24,18 @@ use crate::types::{
     TxnRequest, TxnResponse,
 };
 
-/// A response, with the room that it takes if it is large.
-pub(super) type Held = (OperationResponse, Option<OwnedSemaphorePermit>);
+/// A response, with the permit that it holds if it is large.
+pub(super) type Executed = (OperationResponse, Option<OwnedSemaphorePermit>);
 
 /// Applies a put, a delete or a transaction, whatever the size of its response.
 pub(super) async fn execute(
     api: &Api,
     context: &Context,
     operation: Operation,
-) -> Result<Held, Failure> {
+) -> Result<Executed, Failure> {
     let caller = context.caller()?;
-    // A signature names one write, which a refusal uses up.
-    let again = (!operation.is_brief() && caller.signed.is_none()).then(|| operation.clone());
+    // A signed write cannot be retried here, because the refusal is stored under its signature.
+    let retry = (!operation.is_brief() && caller.signed.is_none()).then(|| operation.clone());
     let outcome = match operation {
         Operation::Txn(request) if request.is_read_only() => {
             let read = api.service.read_txn(caller, request, context.within).await;
@@ -43,16 +43,16 @@ pub(super) async fn execute(
         }
         operation => api.write(context, operation).await,
     };
-    match (outcome, again) {
-        (Err(failure), Some(operation)) if is_cured(&failure, &operation) => {
-            Box::pin(without_log(api, context, operation)).await
+    match (outcome, retry) {
+        (Err(failure), Some(operation)) if is_avoidable(&failure, &operation) => {
+            Box::pin(execute_oversized(api, context, operation)).await
         }
         (outcome, _) => Ok((outcome?, None)),
     }
 }
 
-/// Returns whether an operation would not meet this failure if it asked for no pairs.
-fn is_cured(failure: &Failure, operation: &Operation) -> bool {
+/// Returns whether the operation would avoid this failure if it requested no pairs.
+fn is_avoidable(failure: &Failure, operation: &Operation) -> bool {
     match failure.limit() {
         Some(RESPONSE_BYTES) => true,
         // A plain delete of any size is written in steps.
@@ -61,26 +61,31 @@ fn is_cured(failure: &Failure, operation: &Operation) -> bool {
     }
 }
 
-async fn without_log(api: &Api, context: &Context, operation: Operation) -> Result<Held, Failure> {
-    let room = Some(wait_for_room(&api.held_responses).await?);
-    let (request, quiet) = split(operation).ok_or(Failure::OUTCOME_UNKNOWN)?;
-    let (caller, bytes_max) = (context.caller()?, api.held_bytes_max());
+async fn execute_oversized(
+    api: &Api,
+    context: &Context,
+    operation: Operation,
+) -> Result<Executed, Failure> {
+    let permit = Some(acquire_permit(&api.buffered_responses).await?);
+    let (request, stripped) = split(operation).ok_or(Failure::OUTCOME_UNKNOWN)?;
+    let (caller, bytes_max) = (context.caller()?, api.buffered_bytes_max());
     let evaluate = |request, after, bytes_max| {
-        let read = WholeTxn { request, after, bytes_max };
-        api.service.whole_txn(caller.clone(), read, context.within)
+        let read = EvaluateTxn { request, after, bytes_max };
+        api.service.evaluate_txn(caller.clone(), read, context.within)
     };
-    let expected = evaluate(request.clone(), None, bytes_max).await.map_err(beyond_held_limit)?;
-    if matches!(quiet, Operation::Txn(_)) && request.is_read_only() {
-        return Ok((OperationResponse::Txn(expected), room));
+    let expected =
+        evaluate(request.clone(), None, bytes_max).await.map_err(buffered_read_failure)?;
+    if matches!(stripped, Operation::Txn(_)) && request.is_read_only() {
+        return Ok((OperationResponse::Txn(expected), permit));
     }
     drop(expected);
     let _pin = api.service.pin_history(api.service.revision());
-    let applied = api.write(context, quiet).await?;
+    let applied = api.write(context, stripped).await?;
     let before = applied.revision() - u64::from(has_written(&applied));
     // Other writes may have added to the response meanwhile.
-    let whole = evaluate(request, Some(before), bytes_max.saturating_mul(2)).await;
-    let whole = whole.ok().and_then(|whole| completed(applied, whole));
-    Ok((whole.ok_or(Failure::OUTCOME_UNKNOWN)?, room))
+    let recomputed = evaluate(request, Some(before), bytes_max.saturating_mul(2)).await;
+    let recomputed = recomputed.ok().and_then(|recomputed| completed(applied, recomputed));
+    Ok((recomputed.ok_or(Failure::OUTCOME_UNKNOWN)?, permit))
 }
 
 /// Returns a transaction that yields the pairs of the response, and the operation without them.
@@ -97,18 +102,18 @@ fn split(operation: Operation) -> Option<(TxnRequest, Operation)> {
             Operation::DeleteRange(DeleteRangeRequest { range, prev_kv: false }),
         ),
         Operation::Txn(request) => {
-            let mut quiet = request.clone();
-            ask_for_no_pairs(&mut quiet);
-            (request, Operation::Txn(quiet))
+            let mut stripped = request.clone();
+            request_no_pairs(&mut stripped);
+            (request, Operation::Txn(stripped))
         }
         _ => return None,
     })
 }
 
-fn ask_for_no_pairs(request: &mut TxnRequest) {
+fn request_no_pairs(request: &mut TxnRequest) {
     for operation in request.success.iter_mut().chain(&mut request.failure) {
         match operation {
-            // It stays, because a wrong revision refuses the transaction.
+            // Keep the read, because an invalid revision must still fail the transaction.
             TxnOperation::Range(read) => {
                 read.range = KeyRange::single(
                     read.range.key.slice(..read.range.key.len().min(KEY_BYTES_MAX)),
@@ -117,7 +122,7 @@ fn ask_for_no_pairs(request: &mut TxnRequest) {
             }
             TxnOperation::Put(put) => put.prev_kv = false,
             TxnOperation::DeleteRange(delete) => delete.prev_kv = false,
-            TxnOperation::Txn(nested) => ask_for_no_pairs(nested),
+            TxnOperation::Txn(nested) => request_no_pairs(nested),
         }
     }
 }
@@ -138,13 +143,16 @@ fn has_written(response: &OperationResponse) -> bool {
     }
 }
 
-/// Adds the pairs of `whole`, the response to the transaction of [`split`], to what was applied.
-fn completed(applied: OperationResponse, mut whole: TxnResponse) -> Option<OperationResponse> {
+/// Adds the pairs of `recomputed`, the response to the transaction of [`split`], to what was applied.
+fn completed(applied: OperationResponse, mut recomputed: TxnResponse) -> Option<OperationResponse> {
     if let OperationResponse::Txn(applied) = &applied {
-        let is_same = (applied.revision, applied.succeeded) == (whole.revision, whole.succeeded);
-        return is_same.then_some(OperationResponse::Txn(whole));
+        let is_same =
+            (applied.revision, applied.succeeded) == (recomputed.revision, recomputed.succeeded);
+        return is_same.then_some(OperationResponse::Txn(recomputed));
     }
-    let Some(TxnOperationResponse::Range(mut before)) = whole.responses.pop() else { return None };
+    let Some(TxnOperationResponse::Range(mut before)) = recomputed.responses.pop() else {
+        return None;
+    };
     match applied {
         OperationResponse::Put(mut put) => {
             put.prev_kv = before.kvs.pop();
@@ -160,13 +168,15 @@ fn completed(applied: OperationResponse, mut whole: TxnResponse) -> Option<Opera
     }
 }
 
-/// Waits until there is room for one more large response.
-pub(super) async fn wait_for_room(room: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Failure> {
-    Arc::clone(room).acquire_owned().await.map_err(|_closed| Failure::STOPPED)
+/// Waits for a permit for one more large response.
+pub(super) async fn acquire_permit(
+    permits: &Arc<Semaphore>,
+) -> Result<OwnedSemaphorePermit, Failure> {
+    Arc::clone(permits).acquire_owned().await.map_err(|_closed| Failure::STOPPED)
 }
 
-/// Converts the error of a read whose response is in memory as a whole.
-pub(super) fn beyond_held_limit(error: RequestError) -> Failure {
+/// Converts the error of a read whose response is fully buffered.
+pub(super) fn buffered_read_failure(error: RequestError) -> Failure {
     match error {
         RequestError::Operation(OperationError::ResponseTooLarge { max }) => {
             Failure::too_large(max)

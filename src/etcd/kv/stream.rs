@@ -1,8 +1,8 @@
 //! `RangeStream`: a range sent page by page. A client merges the messages into one response.
 //!
-//! # What must stay true
-//! - The merged response equals that of `Range`. Every header has the revision of the first page, and
-//!   only the last message has the count.
+//! # Invariants
+//! - The merged response equals that of `Range`. Every header has the revision of the first page,
+//!   and only the last message has the count.
 //! - The stream ends with OK only after its last page. A client would take anything less for the
 //!   complete range.
 //! - A page is read only when the client is ready to receive it.
@@ -28,7 +28,7 @@ pub(in crate::etcd) fn range_stream(
     mut requests: Requests<RangeRequest>,
 ) -> Responses<RangeStreamResponse> {
     let responses = async move {
-        let missing = || Failure::told(Code::Internal, "the request message is missing");
+        let missing = || Failure::custom(Code::Internal, "the request message is missing");
         let request = request_of_range(requests.next().await.ok_or_else(missing)??)?;
         let pages = Pages::new(&api.service, context.caller()?, context.within, request);
         Ok::<_, Failure>(messages(api, pages))

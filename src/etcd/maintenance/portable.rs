@@ -85,11 +85,11 @@ impl PortableSnapshots {
                 sent
             }
             (Err(error @ DatabaseError::Importing), _) => {
-                Err(Failure::told(Code::FailedPrecondition, error.to_string()))
+                Err(Failure::custom(Code::FailedPrecondition, error.to_string()))
             }
             (Err(error), _) => {
                 tracing::error!(%error, "cannot write a snapshot in etcd's format");
-                Err(Failure::told(Code::Internal, error.to_string()))
+                Err(Failure::custom(Code::Internal, error.to_string()))
             }
         }
     }

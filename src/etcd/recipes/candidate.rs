@@ -139,7 +139,7 @@ impl Candidate {
         self.keeps_key = true;
         match exists {
             true => Ok(own.revision),
-            false => Err(Failure::told(Code::Unknown, "mutex: session is expired")),
+            false => Err(Failure::custom(Code::Unknown, "mutex: session is expired")),
         }
     }
 
@@ -270,7 +270,7 @@ pub(super) fn candidates(name: &[u8]) -> KeyRange {
 /// return and clients expect.
 pub(super) fn as_recipe(failure: Failure) -> Failure {
     match failure == Failure::LEASE_NOT_FOUND {
-        true => Failure::told(Code::Unknown, failure.text()),
+        true => Failure::custom(Code::Unknown, failure.text()),
         false => failure,
     }
 }

@@ -88,7 +88,7 @@ impl WatchStream {
         let resumes_transparently = context.resumes_watches && !context.needs_leader;
         let ends_on = if resumes_transparently { EndsOn::AnyFault } else { EndsOn::Lag };
         let watcher = context.caller().map(|caller| api.service.watcher(caller).ending_on(ends_on));
-        let watcher = watcher.map(|watcher| watcher.with_whole_revisions(api.held_bytes_max()));
+        let watcher = watcher.map(|watcher| watcher.with_whole_revisions(api.buffered_bytes_max()));
         let watcher = watcher.map(|it| Arc::new(it.skipping_compactions(api.kept_revisions)));
         Self {
             timeout: api.timeout,

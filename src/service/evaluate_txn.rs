@@ -16,7 +16,7 @@ use crate::types::{OperationError, RequestError, TxnRequest, TxnResponse};
 
 /// A read that evaluates a transaction for its response. Nothing is written.
 #[derive(Clone, Debug)]
-pub struct WholeTxn {
+pub struct EvaluateTxn {
     /// The transaction.
     pub request: TxnRequest,
     /// The revision before the transaction. `None` means the current one.
@@ -25,7 +25,7 @@ pub struct WholeTxn {
     pub bytes_max: usize,
 }
 
-impl Read for WholeTxn {
+impl Read for EvaluateTxn {
     type Response = TxnResponse;
 
     fn action(&self) -> Action<'_> {
@@ -54,10 +54,10 @@ impl FrontEnd {
     ///
     /// # Errors
     /// As for [`read_txn`](Self::read_txn).
-    pub async fn whole_txn(
+    pub async fn evaluate_txn(
         &self,
         caller: Caller,
-        read: WholeTxn,
+        read: EvaluateTxn,
         within: Duration,
     ) -> Result<TxnResponse, RequestError> {
         let (bytes, session) = (read.request.wire_bytes(), self.session(caller));

@@ -1,18 +1,19 @@
-//! Whole ranges, however large.
+//! `Range`: a range of any size in one response message.
 //!
 //! ```text
 //!   one page    read -> send
-//!   more        read a page -> wait for room -> measure -> send the length -> read and send pages
-//!   sorted      read a page -> wait for room -> read and sort all -> send
+//!   more        read a page -> acquire a permit -> measure -> send the length -> stream the pages
+//!   sorted      read a page -> acquire a permit -> read and sort all -> send
 //! ```
 //!
-//! The length of a message comes before it, and a large range is never in memory as a whole. So it is
-//! visited twice at one revision: first its pairs are measured, and then they are read and sent. Only
-//! a range in another order than that of its keys is held, and may not be as large.
+//! A gRPC message starts with its length, but a large range is never fully buffered. It is
+//! therefore scanned twice at one revision: once to measure its pairs, and once to read and send
+//! them. Only a range that is not in key order is buffered, and it has a lower size limit.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A response has the length that was announced, or it ends with an error.
-//! - A large response has at most three pages in memory: one is read, one waits, one is sent.
+//! - A large response has at most three pages in memory: one being read, one queued and one being
+//!   sent.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::time::timeout;
 
-use super::oversized::{beyond_held_limit, wait_for_room};
+use super::oversized::{acquire_permit, buffered_read_failure};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
@@ -36,10 +37,10 @@ use crate::etcd::wire::etcdserverpb::{
 };
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::runtime::Tasks;
-use crate::service::{Caller, Pages, RangeSizeRequest, SortedRangeRequest, at};
+use crate::service::{Caller, Pages, RangeSizeRequest, SortedRangeRequest, at_revision};
 use crate::types::{OperationError, RangeRequest, RangeResponse, RequestError, VersionMeta};
 
-/// Pairs of a sorted response that are encoded at a time.
+/// The number of a sorted response's pairs that are encoded at a time.
 const SORTED_PART_PAIRS: usize = 1_024;
 
 /// Reads a range up to its limit.
@@ -58,15 +59,15 @@ pub(in crate::etcd) async fn range(
     };
     let header = api.header(first.revision);
     if pages.is_read() {
-        return Ok(Framed::whole(&response_of_range(header, first)));
+        return Ok(Framed::complete(&response_of_range(header, first)));
     }
     let (revision, count) = (first.revision, to_i64(first.count));
     drop(first);
     let begin = ResponseMessage { header, count, ..ResponseMessage::default() };
-    large(api, caller, pages, begin, at(request, revision), within).await
+    large(api, caller, pages, begin, at_revision(request, revision), within).await
 }
 
-/// Sends a range that takes more than a page.
+/// Sends a range that spans more than one page.
 async fn large(
     api: &Api,
     caller: Caller,
@@ -75,35 +76,36 @@ async fn large(
     request: RangeRequest,
     within: Duration,
 ) -> Result<Framed, Failure> {
-    let room = wait_for_room(&api.large_responses).await?;
+    let permit = acquire_permit(&api.large_responses).await?;
     let bytes_max = api.range_bytes_max;
     let measure = RangeSizeRequest { range: request.clone(), pair_bytes, bytes_max };
     let size = api.service.range(caller.clone(), measure, within).await?;
     let bytes = usize::try_from(size.bytes).ok().filter(|_| size.bytes <= bytes_max);
     let bytes = bytes.ok_or_else(|| Failure::too_large(bytes_max))?;
     begin.more = size.more;
-    let parts = unfold(pages.again(request), async |mut pages| {
+    let parts = unfold(pages.restart(request), async |mut pages| {
         let page = pages.next().await.transpose()?;
         Some((page.map(|page| encode(&pairs(page))).map_err(Failure::from), pages))
     });
     Ok(Framed::begin(
         &begin,
         bytes,
-        exactly(bytes, handed_over(api.service.tasks(), parts, room, within)),
+        with_exact_length(bytes, spawn_producer(api.service.tasks(), parts, permit, within)),
     ))
 }
 
-/// Sends a range that takes more than a page and has to be sorted.
+/// Sends a range that spans more than one page and must be sorted.
 async fn sorted(
     api: &Api,
     caller: Caller,
     range: RangeRequest,
     within: Duration,
 ) -> Result<Framed, Failure> {
-    let room = wait_for_room(&api.held_responses).await?;
-    let bytes_max = api.held_bytes_max();
+    let permit = acquire_permit(&api.buffered_responses).await?;
+    let bytes_max = api.buffered_bytes_max();
     let request = SortedRangeRequest { range, bytes_max };
-    let response = api.service.range(caller, request, within).await.map_err(beyond_held_limit)?;
+    let response =
+        api.service.range(caller, request, within).await.map_err(buffered_read_failure)?;
     let (header, count, more) = (api.header(response.revision), response.count, response.more);
     let begin = ResponseMessage { header, more, count: to_i64(count), ..Default::default() };
     let all = pairs(response);
@@ -116,21 +118,21 @@ async fn sorted(
     Ok(Framed::begin(
         &begin,
         bytes,
-        exactly(bytes, handed_over(api.service.tasks(), parts, room, within)),
+        with_exact_length(bytes, spawn_producer(api.service.tasks(), parts, permit, within)),
     ))
 }
 
-/// Makes the parts of a response as fast as the client takes them. One that takes nothing for as long
-/// as a call may take gets no more.
-fn handed_over(
+/// Spawns a task that produces the parts of a response as fast as the client reads them. It stops
+/// if the client reads nothing for `within`.
+fn spawn_producer(
     tasks: &Tasks,
     parts: impl Stream<Item = Result<Bytes, Failure>> + Send + 'static,
-    room: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     within: Duration,
 ) -> Receiver<Result<Bytes, Failure>> {
     let (send, receive) = mpsc::channel(1);
     tasks.run_request("etcd-range", async move {
-        let _room = room;
+        let _permit = permit;
         let mut parts = parts.boxed();
         while let Some(part) = parts.next().await {
             if !matches!(timeout(within, send.send(part)).await, Ok(Ok(()))) {
@@ -141,13 +143,13 @@ fn handed_over(
     receive
 }
 
-/// Returns a part of a response: pairs alone.
+/// Returns a part of a response, which contains only pairs.
 fn pairs(page: RangeResponse) -> ResponseMessage {
     let kvs = page.kvs.into_iter().map(pair).collect();
     ResponseMessage { kvs, ..ResponseMessage::default() }
 }
 
-/// Returns how many bytes a pair takes in a response: as many as [`pairs`] makes of it.
+/// Returns the encoded size of a pair. It must match what [`pairs`] produces.
 fn pair_bytes(key: &[u8], version: &VersionMeta, value_bytes: usize) -> u64 {
     let numbers = KeyValue {
         create_revision: to_i64(version.create_revision),
@@ -161,8 +163,8 @@ fn pair_bytes(key: &[u8], version: &VersionMeta, value_bytes: usize) -> u64 {
     field(numbers.encoded_len() + field(key.len()) + value) as u64
 }
 
-/// Passes the parts of a message on. They take `bytes` together, or a failure ends them.
-fn exactly(bytes: usize, parts: Receiver<Result<Bytes, Failure>>) -> Responses {
+/// Forwards the parts of a message. They add up to exactly `bytes`, or end with a failure.
+fn with_exact_length(bytes: usize, parts: Receiver<Result<Bytes, Failure>>) -> Responses {
     unfold((parts, Some(bytes)), async |(mut parts, left)| {
         let left = left?;
         let part = match parts.recv().await {
@@ -183,7 +185,7 @@ mod tests {
     use crate::types::{self, Revision};
 
     #[test]
-    fn a_pair_takes_what_was_measured() {
+    fn the_measured_size_of_a_pair_equals_its_encoding() {
         for (value_bytes, number, lease) in [
             (0, 1, 0),
             (1, 127, 1),
@@ -224,7 +226,7 @@ mod tests {
             }
             drop(send);
             let passed: Vec<_> =
-                exactly(announced, receive).map(|part| part.is_ok()).collect().await;
+                with_exact_length(announced, receive).map(|part| part.is_ok()).collect().await;
             assert_eq!(passed, expected);
         }
     }
