@@ -74,7 +74,8 @@ impl Problem {
 
     /// The node has no users yet, so it cannot verify signatures.
     pub(super) fn not_ready() -> Self {
-        let reason = "the node is not ready yet: it is joining, or its cluster is bootstrapping";
+        let reason =
+            "the node is not ready yet: it is joining, or its cluster is being bootstrapped";
         RequestError::Unavailable { reason: reason.to_owned() }.into()
     }
 
