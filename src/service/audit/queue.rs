@@ -35,7 +35,7 @@ pub(super) trait Sink: Send + 'static {
     fn write(&mut self, lines: &[Stamped]) -> Result<(), Lost>;
     /// Writes or syncs whatever is due. `is_last` means that no more lines will follow.
     fn flush(&mut self, is_last: bool) -> io::Result<()>;
-    /// Returns the time until [`flush`](Self::rest) is due, or `None` if nothing is pending.
+    /// Returns the time until [`flush`](Self::flush) is due, or `None` if nothing is pending.
     fn flush_due_in(&self) -> Option<Duration>;
 }
 
