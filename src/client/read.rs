@@ -183,8 +183,9 @@ impl Client {
 
 /// A paginated range read. Returned by [`Range::pages`].
 ///
-/// Only the first page includes the count. If the revision being read is compacted in the meantime,
-/// the next page fails with `Compacted`.
+/// Only the first page includes the count. Every page reports the revision of the first, so a watch
+/// can continue from any of them. If the revision being read is compacted in the meantime, the next
+/// page fails with `Compacted`.
 #[derive(Debug)]
 pub struct Pages {
     range: Range,
@@ -196,7 +197,11 @@ pub struct Pages {
 #[derive(Clone, Debug)]
 enum Position {
     First,
-    After { range: KeyRange, revision: u64 },
+    /// `revision` is the one that the first page reported.
+    After {
+        range: KeyRange,
+        revision: u64,
+    },
     End,
 }
 
@@ -209,7 +214,9 @@ impl Pages {
             Position::First => in_key_order(&request)?,
             Position::After { range, revision } => {
                 request.range = range.clone();
-                request.revision = *revision;
+                if request.revision == 0 {
+                    request.revision = *revision;
+                }
                 request.skip_count = true;
             }
             Position::End => return Ok(None),
@@ -220,6 +227,9 @@ impl Pages {
             });
         }
         let mut page = self.fetch(&request).await?;
+        if let Position::After { revision, .. } = self.next {
+            page.revision = revision;
+        }
         self.advance(&request, &mut page)?;
         Ok(Some(page))
     }
@@ -264,8 +274,7 @@ impl Pages {
                 return Ok(());
             }
         };
-        let revision = if request.revision > 0 { request.revision } else { page.revision };
-        self.next = Position::After { range: request.range.after(last), revision };
+        self.next = Position::After { range: request.range.after(last), revision: page.revision };
         Ok(())
     }
 }

@@ -19,9 +19,9 @@ async fn pages_show_one_moment_of_a_changing_store() {
     let first = pages.next().await.unwrap().unwrap();
     assert_eq!((first.kvs.len(), first.count, first.more), (10, 25, true));
     cluster.fill("p/99");
-    let rest: Vec<_> =
-        pages.into_stream().map_ok(|page| page.kvs.len()).try_collect().await.unwrap();
-    assert_eq!(rest, [10, 5]);
+    let rest = pages.into_stream().map_ok(|page| (page.kvs.len(), page.revision));
+    let rest: Vec<_> = rest.try_collect().await.unwrap();
+    assert_eq!(rest, [(10, first.revision), (5, first.revision)]);
     let asked = node.ranges();
     assert_eq!(asked[1].revision, first.revision);
     assert_eq!(&asked[1].range.key[..], b"p/09\0");
