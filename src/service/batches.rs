@@ -28,7 +28,7 @@ type Outcomes<T> = Vec<Result<T, RequestError>>;
 
 /// The time reserved for the response to reach the client. It is shorter than the margin of a write
 /// that finds no leader, so such a write can still report that it was not applied.
-const RESPONSE_MARGIN: Duration = Duration::from_millis(20);
+const RESPONSE_MARGIN: Duration = Duration::from_millis(100);
 
 impl Session {
     /// Reads several keys from one view. Trailing responses are omitted once the total would exceed
@@ -111,7 +111,7 @@ async fn outcomes<T>(
 /// Returns the time by which the response must be sent.
 fn respond_by(deadline: Instant) -> Instant {
     let left = deadline.saturating_duration_since(Instant::now());
-    deadline - RESPONSE_MARGIN.min(left / 4)
+    deadline - RESPONSE_MARGIN.min(left / 8)
 }
 
 fn unknown(reason: &str) -> RequestError {

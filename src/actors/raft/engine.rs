@@ -23,8 +23,10 @@ use crate::types::{ClusterId, LogId, NodeId, RequestError, StoreRegistry, Vote};
 
 /// How long a request waits for a leader before it fails.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The time reserved before a request's deadline, so that an error still reaches the client.
-const RESPONSE_MARGIN: Duration = Duration::from_millis(50);
+/// A quarter of a request's time, within these limits, is reserved so that an error still reaches
+/// the client.
+const RESPONSE_MARGIN_MIN: Duration = Duration::from_millis(50);
+const RESPONSE_MARGIN_MAX: Duration = Duration::from_millis(250);
 /// The interval for polling for a leader when no change is announced.
 const LEADER_POLL: Duration = Duration::from_millis(25);
 
@@ -148,8 +150,10 @@ impl Engine {
 
     /// Returns when a request with this deadline stops waiting for a leader.
     pub(super) fn give_up_at(&self, deadline: Instant) -> Instant {
-        let latest = deadline.checked_sub(RESPONSE_MARGIN).unwrap_or(deadline);
-        latest.min(Instant::now() + LEADER_WAIT_MAX)
+        let now = Instant::now();
+        let left = deadline.saturating_duration_since(now);
+        let margin = (left / 4).clamp(RESPONSE_MARGIN_MIN, RESPONSE_MARGIN_MAX);
+        deadline.checked_sub(margin).unwrap_or(deadline).min(now + LEADER_WAIT_MAX)
     }
 
     /// Waits briefly for a new leader. Fails once `give_up` has passed.
