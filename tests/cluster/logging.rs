@@ -1,4 +1,4 @@
-//! A node keeps working while its standard error fails.
+//! A node's log: the warning of an unoptimized build, and a standard error that fails.
 
 use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::{done, text};
-use crate::cluster::harness::Cluster;
+use crate::cluster::harness::{Cluster, chainfire};
 use crate::cluster::join::metric;
 
 const DROPPED: &str = "chainfire_log_lines_dropped_total";
@@ -56,4 +56,18 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     assert!(metric(&cluster.nodes[0], DROPPED) > before);
     assert_eq!(metric(&cluster.nodes[joined], DROPPED), 0.0);
     assert!(cluster.nodes[0].terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unoptimized_build_warns_once_in_the_node_and_once_in_bench() {
+    let cluster = Cluster::of_one();
+    let endpoint = cluster.endpoints();
+    let bench =
+        chainfire(&["--endpoints", &endpoint, "bench", "put", "--total", "10", "-o", "json"]);
+    assert!(bench.status.success(), "{bench:?}");
+    serde_json::from_slice::<serde_json::Value>(&bench.stdout).expect("the report alone");
+    for log in [cluster.nodes[0].log(), String::from_utf8_lossy(&bench.stderr).into_owned()] {
+        let warnings = log.matches("this build is not optimized").count();
+        assert_eq!(warnings, usize::from(cfg!(debug_assertions)), "{log}");
+    }
 }
