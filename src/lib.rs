@@ -1,22 +1,23 @@
 //! Chainfire: a strongly consistent, replicated key-value store for small control planes.
 //!
-//! This crate is a typed client of the store and a node that can run inside a program of your own.
-//! What it promises:
+//! This crate contains a typed client and a node that can run inside your program. These modules are
+//! its stable API:
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | [`client`] | [`Client`]: reads, writes, transactions, and the cluster's management |
-//! | [`types`] | what requests and responses are made of |
-//! | [`auth`] | credentials, and signing requests with them |
-//! | `config` | `NodeConfig`: how a node runs (feature `server`) |
+//! | [`client`] | [`Client`]: reads, writes, transactions, watches, leases and cluster management |
+//! | [`types`] | the types in requests and responses |
+//! | [`auth`] | credentials and request signing |
+//! | `config` | `NodeConfig`: a node's settings (feature `server`) |
 //! | `node` | `Node`: one member of a cluster (feature `server`) |
 //! | `testing` | `Cluster`: several nodes inside a test (feature `server`) |
 //!
-//! Everything else is public for the crate's own tests and may change in any release.
+//! `cli::main`, the entry point of the command line, is stable too. Everything else is public only for
+//! the crate's own tests, and may change in any release.
 //!
 //! # A client
 //!
-//! A program that only needs the client takes the crate without its default features.
+//! If you need only the client, disable the default features.
 //!
 //! ```no_run
 //! use chainfire::Client;
@@ -55,34 +56,34 @@
 //! # }
 //! ```
 //!
-//! # How it is built
+//! # Layers
 //!
 //! ```text
-//! floor 7   cli, main, embed, testing
-//!                              arguments in, exit code out; a node together with its client
-//! floor 6   node               assembles one node; ordered shutdown; what embedders call
-//! floor 5   rpc::server, http, etcd
-//!                              front ends: who asks? decode, call the service, encode
-//! floor 4   service            what a caller may ask, once for every front end
-//! floor 3   actors             supervisor, raft, snapshot, auth, membership, lease, watch,
-//!                              compaction, backup, certificates
-//! floor 2   storage, rpc       LMDB layouts and snapshot files; service traits, connections
-//! floor 1   access, machine, auth, consensus, config, telemetry, net, json
-//!                              who may do what; the pure state machine; signatures; sockets and TLS
-//! floor 0   types, clock, entropy, sha256, runtime, failpoint, input, bounded, budget
-//!                              plain data; the only doors to clocks, randomness, SHA-256 and new tasks;
-//!                              places at which a test makes the process fail
-//! side      client             sees only floor 0, auth, net and the rpc api and transport
+//! layer 7   cli, main, embed, testing
+//!                              the command line; a node together with its client
+//! layer 6   node               assembles a node, and shuts it down in order
+//! layer 5   rpc::server, http, etcd
+//!                              front ends: authenticate, decode, call the service, encode
+//! layer 4   service            every operation, implemented once for all front ends
+//! layer 3   actors             supervisor, raft, snapshot, auth, membership, lease, watch,
+//!                              compaction, backup, archive, certificates
+//! layer 2   storage, rpc       the log, the state and snapshots; RPC definitions and connections
+//! layer 1   access, machine, auth, consensus, config, telemetry, net, json
+//!                              authorization; the pure state machine; signatures; sockets and TLS
+//! layer 0   types, clock, entropy, sha256, runtime, failpoint, input, bounded, budget, wait
+//!                              plain data; the only access to clocks, randomness, SHA-256 and new
+//!                              tasks; fault injection and waiting for tests
+//! beside    client             imports only layer 0, auth, net, rpc::api and rpc::transport
 //! ```
 //!
-//! Imports only go down; `tests/floors.rs` checks it.
+//! A module imports only from lower layers. `tests/layers` checks that.
 
 // These macros panic when the stream cannot be written.
 #![cfg_attr(not(test), deny(clippy::print_stderr, clippy::print_stdout))]
 // The limit is in clippy.toml. A test may be a longer script.
 #![cfg_attr(not(test), deny(clippy::too_many_lines))]
 
-// The crate's promise.
+// The stable API.
 pub mod auth;
 pub mod client;
 #[cfg(feature = "server")]
@@ -102,7 +103,7 @@ pub use config::NodeConfig;
 #[cfg(feature = "server")]
 pub use node::Node;
 
-// Open to the crate's own tests, benches and fuzz targets, and promised to nobody.
+// Public only for the crate's own tests, benchmarks and fuzz targets.
 #[doc(hidden)]
 pub mod access;
 #[cfg(feature = "server")]

@@ -34,7 +34,7 @@ pub enum Duty {
     /// Serving clients' reads and writes, linearizable or not.
     Serves,
     /// Exporting the state for snapshots, joins and backups.
-    Gives,
+    Exports,
 }
 
 impl Duty {
@@ -49,7 +49,7 @@ fn forbids(reason: &Distrust) -> u8 {
         Distrust::StateDamaged { .. }
         | Distrust::StateDiffers { .. }
         | Distrust::Verifying
-        | Distrust::Unclaimed => &[Duty::Votes, Duty::Serves, Duty::Gives],
+        | Distrust::Unclaimed => &[Duty::Votes, Duty::Serves, Duty::Exports],
         Distrust::LogLostEntries { .. } => &[Duty::Votes, Duty::Serves],
     };
     duties.iter().fold(0, |bits, duty| bits | duty.bit())
@@ -117,8 +117,8 @@ impl Trust {
     }
 
     /// Returns a retryable error if the node must not export its state.
-    pub fn check_gives(&self) -> Result<(), RequestError> {
-        if self.may(Duty::Gives) { Ok(()) } else { Err(self.refusal()) }
+    pub fn check_exports(&self) -> Result<(), RequestError> {
+        if self.may(Duty::Exports) { Ok(()) } else { Err(self.refusal()) }
     }
 
     /// Returns whether the state must be replaced.
@@ -176,7 +176,7 @@ impl Default for Trust {
 mod tests {
     use super::*;
 
-    const DUTIES: [Duty; 3] = [Duty::Votes, Duty::Serves, Duty::Gives];
+    const DUTIES: [Duty; 3] = [Duty::Votes, Duty::Serves, Duty::Exports];
 
     fn allowed(trust: &Trust) -> [bool; 3] {
         DUTIES.map(|duty| trust.may(duty))

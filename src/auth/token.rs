@@ -25,7 +25,7 @@ const TOKEN_BYTES_MAX: usize = 1_024;
 
 /// The credential that a client has presented. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shown {
+pub enum PresentedCredential {
     /// The secret of an access key.
     AccessKey {
         /// The access key ID.
@@ -46,7 +46,7 @@ pub enum Shown {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenClaim {
     /// The credential that the client presented.
-    pub shown: Shown,
+    pub presented: PresentedCredential,
     /// The expiry time, in Unix seconds.
     pub expires_seconds: u64,
 }
@@ -104,8 +104,8 @@ mod tests {
     }
 
     fn claim() -> TokenClaim {
-        let shown = Shown::AccessKey { id: "CF0A".into(), version: 1 };
-        TokenClaim { shown, expires_seconds: 100 }
+        let presented = PresentedCredential::AccessKey { id: "CF0A".into(), version: 1 };
+        TokenClaim { presented, expires_seconds: 100 }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use clap::Subcommand;
 
 use super::failure::CommandError;
 use super::terminal::Terminal;
-use crate::service::audit::chain::Follower;
+use crate::service::audit::chain::ChainVerifier;
 
 /// The subcommands of `audit`.
 #[derive(Debug, Subcommand)]
@@ -24,16 +24,16 @@ pub(super) enum AuditCommand {
 /// Verifies the files, and prints the number of lines and the last hash.
 pub(super) fn run(command: &AuditCommand, terminal: &mut Terminal) -> Result<(), CommandError> {
     let AuditCommand::Verify { files } = command;
-    let mut follower = Follower::default();
+    let mut verifier = ChainVerifier::default();
     for path in files {
         let unreadable = |source| CommandError::File { path: path.clone(), source };
         let file = BufReader::new(File::open(path).map_err(unreadable)?);
-        follower.read(path, file).map_err(unreadable)??;
+        verifier.read(path, file).map_err(unreadable)??;
     }
-    if let unchained @ 1.. = follower.unchained() {
+    if let unchained @ 1.. = verifier.unchained() {
         terminal.line(format!("{unchained} lines precede the hash chain and are not verified"))?;
     }
-    let (lines, last) = follower.end();
+    let (lines, last) = verifier.end();
     terminal.line(format!("{lines} lines verified; the last hash is {last}"))?;
     Ok(terminal.flush()?)
 }

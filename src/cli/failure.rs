@@ -156,7 +156,7 @@ pub(super) enum CommandError {
     /// The hash chain of an audit log is broken.
     #[cfg(feature = "server")]
     #[error(transparent)]
-    Audit(#[from] crate::service::audit::chain::Broken),
+    Audit(#[from] crate::service::audit::chain::ChainError),
     /// A snapshot file or a data directory cannot be used.
     #[cfg(feature = "server")]
     #[error(transparent)]

@@ -106,7 +106,7 @@ pub(super) fn run(arguments: ServeArguments) -> ExitCode {
         log.replace(filter).map_err(|error| error.to_string())
     };
     node::run(config, || match reload() {
-        Ok(()) => tracing::info!("the log filter was read again"),
+        Ok(()) => tracing::info!("reloaded the log filter"),
         Err(error) => tracing::warn!(%error, "cannot reload the log filter"),
     })
 }

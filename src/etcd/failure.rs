@@ -15,7 +15,7 @@ use std::fmt::Display;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use crate::actors::watch::Trouble;
+use crate::actors::watch::StreamFault;
 use crate::types::conditions::READ_ONLY;
 use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
 
@@ -137,9 +137,11 @@ impl Failure {
 
     /// Converts the error that ended a watcher's stream. It avoids `no leader`, because another
     /// member may have one.
-    pub(super) fn of_watcher(error: RequestError, fault: Option<Trouble>) -> Self {
+    pub(super) fn of_watcher(error: RequestError, fault: Option<StreamFault>) -> Self {
         match error {
-            RequestError::Unavailable { .. } if fault == Some(Trouble::Stopping) => Self::STOPPED,
+            RequestError::Unavailable { .. } if fault == Some(StreamFault::Stopping) => {
+                Self::STOPPED
+            }
             RequestError::Unavailable { reason } => Self::resumable(&reason),
             other => other.into(),
         }

@@ -16,7 +16,7 @@ use super::Api;
 use super::context::Context;
 use super::failure::Failure;
 use super::message::{Requests, Responses};
-use crate::actors::watch::Trouble;
+use crate::actors::watch::StreamFault;
 
 /// How long the read of a check may take.
 pub(super) const READ_MAX: Duration = Duration::from_secs(2);
@@ -71,7 +71,7 @@ fn changes(api: Arc<Api>, is_known: bool) -> Responses<HealthCheckResponse> {
             if sent != Some(current) {
                 return Some((Ok(response(current)), (faults, api, Some(current))));
             }
-            if fault == Some(Trouble::Stopping) {
+            if fault == Some(StreamFault::Stopping) {
                 return None;
             }
             sleep(POLL_INTERVAL).await;

@@ -23,7 +23,7 @@ use crate::auth::TRUSTED_ID;
 use crate::auth::password::{self, PASSWORD_BYTES_MAX};
 use crate::auth::web_page::is_foreign;
 use crate::net::Stream;
-use crate::net::listener::Place;
+use crate::net::listener::ConnectionSlot;
 use crate::net::tls::common_name;
 use crate::rpc::transport::SessionUser;
 use crate::runtime::blocking;
@@ -47,7 +47,7 @@ pub(super) struct Peer {
     certificate: Option<PeerCertificate>,
     /// Whether the connection has been authenticated, by a certificate or by any request.
     is_known: AtomicBool,
-    place: Arc<Place>,
+    slot: Arc<ConnectionSlot>,
 }
 
 /// A certificate that TLS has verified.
@@ -58,12 +58,12 @@ struct PeerCertificate {
 
 impl Peer {
     /// Returns what is known of the client at the other end of `stream`.
-    pub(super) fn new(remote: SocketAddr, place: Arc<Place>, stream: &Stream) -> Self {
+    pub(super) fn new(remote: SocketAddr, slot: Arc<ConnectionSlot>, stream: &Stream) -> Self {
         let certificate = stream.peer_certificate();
         let certificate =
             certificate.map(|presented| PeerCertificate { name: common_name(presented) });
         let has_tls = matches!(stream, Stream::Tls(_));
-        Self { remote, has_tls, certificate, is_known: AtomicBool::new(false), place }
+        Self { remote, has_tls, certificate, is_known: AtomicBool::new(false), slot }
     }
 
     /// Completes if the connection is still unauthenticated after [`AUTHENTICATION_TIMEOUT`], and otherwise
@@ -101,7 +101,7 @@ impl Api {
     /// unknown callers, and is served while that pool has capacity.
     fn admit(&self, peer: &Peer, holder: &str) {
         if !peer.is_known.swap(true, Ordering::Relaxed)
-            && let Err(error) = peer.place.admit(holder)
+            && let Err(error) = peer.slot.admit(holder)
             && self.may_log_refusal()
         {
             tracing::warn!(
@@ -303,8 +303,13 @@ mod tests {
     fn a_certificate_does_not_count_for_a_web_page() {
         let certificate = Some(PeerCertificate { name: Some("ann".to_owned()) });
         let (remote, is_known) = (([127, 0, 0, 1], 1).into(), AtomicBool::new(false));
-        let peer =
-            Peer { remote, has_tls: true, certificate, is_known, place: Arc::new(Place::alone()) };
+        let peer = Peer {
+            remote,
+            has_tls: true,
+            certificate,
+            is_known,
+            slot: Arc::new(ConnectionSlot::alone()),
+        };
         let mut headers = HeaderMap::new();
         assert!(peer.certificate_for(&headers).is_some());
         headers.insert(ORIGIN, HeaderValue::from_static("https://example.org"));

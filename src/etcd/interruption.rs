@@ -15,7 +15,7 @@ use futures_util::{StreamExt, stream};
 use super::context::Context;
 use super::failure::Failure;
 use super::message::Responses;
-use crate::actors::watch::Trouble;
+use crate::actors::watch::StreamFault;
 use crate::service::{EndsOn, FrontEnd};
 
 /// Returns the responses of a stream, followed by an error if it is interrupted.
@@ -31,7 +31,7 @@ pub(super) fn interruptible<T: Send + 'static>(
     let fault = service.wait_for_fault(ends_on);
     let failure = Box::pin(async move {
         match fault.await {
-            Trouble::Stopping => Failure::STOPPED,
+            StreamFault::Stopping => Failure::STOPPED,
             _ if !service.has_leader() => Failure::NO_LEADER,
             fault => Failure::resumable(&fault),
         }

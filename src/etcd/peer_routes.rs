@@ -24,7 +24,7 @@ const BUFFER_BYTES_MAX: usize = 16 << 10;
 impl Api {
     /// Serves one request, whose first byte has been read.
     pub async fn serve_peer_route(self: Arc<Self>, first: u8, connection: Connection) {
-        let Connection { stream, remote, set_up_by, .. } = connection;
+        let Connection { stream, remote, setup_deadline, .. } = connection;
         let is_trusted = self.mode.trusts_network
             || remote.ip().is_loopback()
             || stream.peer_certificate().is_some();
@@ -50,7 +50,7 @@ impl Api {
             .keep_alive(false)
             .max_buf_size(BUFFER_BYTES_MAX)
             .serve_connection(stream, service);
-        if let Ok(Err(error)) = timeout_at(set_up_by, served).await {
+        if let Ok(Err(error)) = timeout_at(setup_deadline, served).await {
             tracing::debug!(%remote, %error, "an HTTP request on the peer port failed");
         }
     }

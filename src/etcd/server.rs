@@ -84,9 +84,9 @@ impl Protocol for EtcdProtocol {
     }
 
     async fn serve(&self, connection: Connection) {
-        let Connection { stream, remote, place, mut stop, .. } = connection;
+        let Connection { stream, remote, slot, mut stop, .. } = connection;
         let routes = Arc::clone(&self.routes);
-        let peer = Arc::new(Peer::new(remote, place, &stream));
+        let peer = Arc::new(Peer::new(remote, slot, &stream));
         self.api.admit_certified(&peer);
         let client = Arc::clone(&peer);
         let service = service_fn(move |request: Request<Incoming>| {

@@ -76,19 +76,19 @@ pub fn crash_point(_name: &'static str) {}
 /// Returns whether this member should diverge by storing a different value under `key`. Debug
 /// builds only.
 #[cfg(debug_assertions)]
-pub fn decides_otherwise(key: &[u8]) -> bool {
+pub fn diverges_on(key: &[u8]) -> bool {
     use std::sync::OnceLock;
 
     static KEY: OnceLock<Option<String>> = OnceLock::new();
 
-    let wrong = KEY.get_or_init(|| std::env::var(OTHERWISE_VARIABLE).ok());
+    let wrong = KEY.get_or_init(|| std::env::var(DIVERGE_VARIABLE).ok());
     wrong.as_ref().is_some_and(|wrong| wrong.as_bytes() == key)
 }
 
 /// Always false in release builds.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
-pub fn decides_otherwise(_key: &[u8]) -> bool {
+pub fn diverges_on(_key: &[u8]) -> bool {
     false
 }
 
@@ -109,7 +109,7 @@ pub fn stretched(delay: Duration) -> Duration {
 pub const LONG_DELAYS_VARIABLE: &str = "CHAINFIRE_LONG_DELAYS";
 
 /// The variable that names the key on which this member diverges.
-pub const OTHERWISE_VARIABLE: &str = "CHAINFIRE_DECIDES_OTHERWISE";
+pub const DIVERGE_VARIABLE: &str = "CHAINFIRE_DECIDES_OTHERWISE";
 
 /// The variable that selects a crash point.
 pub const VARIABLE: &str = "CHAINFIRE_CRASH_POINT";

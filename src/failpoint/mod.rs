@@ -12,8 +12,8 @@ mod planted;
 mod small_disk;
 
 pub use crash_point::{
-    HOLD_VARIABLE, LONG_DELAYS_VARIABLE, OTHERWISE_VARIABLE, VARIABLE as CRASH_POINT_VARIABLE,
-    crash_point, decides_otherwise, stretched,
+    DIVERGE_VARIABLE, HOLD_VARIABLE, LONG_DELAYS_VARIABLE, VARIABLE as CRASH_POINT_VARIABLE,
+    crash_point, diverges_on, stretched,
 };
 pub(crate) use planted::{Fault, planted};
 pub use small_disk::SMALL_DISK_VARIABLE;

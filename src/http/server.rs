@@ -127,8 +127,8 @@ impl Protocol for HttpProtocol {
     }
 
     async fn serve(&self, connection: Connection) {
-        let Connection { stream, remote, place, mut stop, .. } = connection;
-        let remote = Remote { address: remote, place: place.clone() };
+        let Connection { stream, remote, slot, mut stop, .. } = connection;
+        let remote = Remote { address: remote, slot: slot.clone() };
         let router = self.router.clone().layer(Extension(remote));
         let mut requests = pin!(
             http1::Builder::new()
@@ -144,7 +144,7 @@ impl Protocol for HttpProtocol {
             ended = requests.as_mut() => ended,
             () = stop.requested() => {
                 requests.as_mut().graceful_shutdown();
-                let drain_timeout = if place.is_known() { self.timeout * REQUEST_PARTS } else { UNAUTHENTICATED_DRAIN_MAX };
+                let drain_timeout = if slot.is_known() { self.timeout * REQUEST_PARTS } else { UNAUTHENTICATED_DRAIN_MAX };
                 timeout(drain_timeout, requests).await.unwrap_or(Ok(()))
             }
         };

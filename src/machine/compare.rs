@@ -46,7 +46,7 @@ pub(super) fn check<V: StateView>(
             false => Checked::FailedAt(Bytes::copy_from_slice(key)),
         });
         match checked {
-            Ok(Checked::AllHeld) => visits.so_far(),
+            Ok(Checked::AllHeld) => visits.control_flow(),
             _ => ControlFlow::Break(()),
         }
     })?;

@@ -88,7 +88,7 @@ impl<'a> Visits<'a> {
     /// Reports a key on the way. `counts` follows the rule at the head of this module. Returns
     /// `Break` when the scan must end before this key.
     pub fn key(&self, key: &[u8], counts: bool) -> ControlFlow<()> {
-        self.so_far()?;
+        self.control_flow()?;
         if counts && self.charge(1).is_break() {
             self.stopped_at.replace(Some(Bytes::copy_from_slice(key)));
             return ControlFlow::Break(());
@@ -126,7 +126,7 @@ impl<'a> Visits<'a> {
     }
 
     /// Returns `Break` when the scan must end.
-    pub fn so_far(&self) -> ControlFlow<()> {
+    pub fn control_flow(&self) -> ControlFlow<()> {
         match self.stop_reason.get() {
             None => ControlFlow::Continue(()),
             Some(_) => ControlFlow::Break(()),

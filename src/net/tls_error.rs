@@ -7,8 +7,8 @@ use std::io;
 pub enum TlsError {
     /// The other end sent something other than TLS, or closed the connection without responding.
     #[error(
-        "the node does not speak TLS there, or takes no more connections; leave --tls-ca out if \
-         that is meant"
+        "the node does not use TLS on this port, or accepts no more connections; leave --tls-ca \
+         out to connect without TLS"
     )]
     NotTls,
     /// The host of the address is not a valid name for a certificate.
@@ -19,14 +19,14 @@ pub enum TlsError {
     },
     /// Another CA signed the other end's certificate.
     #[error(
-        "the other end's certificate is not signed by the CA given; give the file of the CA that \
+        "the other end's certificate is not signed by the configured CA; specify the CA that \
          signed it (--tls-ca, for a node 'ca')"
     )]
     UnknownIssuer,
     /// The other end's certificate is not valid for the host.
     #[error(
-        "the other end's certificate is not for {name}; make one with that subjectAltName, or \
-         connect to a name that it is for"
+        "the other end's certificate is not valid for {name}; issue one with that subjectAltName, \
+         or connect to a name that it is valid for"
     )]
     WrongName {
         /// The name or address that was connected to.
@@ -39,8 +39,8 @@ pub enum TlsError {
     Expired,
     /// The other end requires a client certificate, and we offered none.
     #[error(
-        "the node wants a client certificate; give --tls-cert FILE and --tls-key FILE, signed by \
-         the CA that it trusts"
+        "the node requires a client certificate; specify --tls-cert FILE and --tls-key FILE, \
+         signed by the CA that it trusts"
     )]
     CertificateWanted,
     /// The other end offered no certificate.

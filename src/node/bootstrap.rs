@@ -167,7 +167,7 @@ fn log_waiting(verdict: &Verdict, initial_members: &BTreeMap<NodeId, PeerAddress
         Verdict::Retry { silent, reason } => tracing::warn!(
             initial_members = silent.iter().map(name).collect::<Vec<_>>().join(", "),
             reason,
-            "the cluster is founded when every founder has answered; start these, or correct \
+            "waiting for every initial member to respond; start these, or correct \
              --initial-cluster"
         ),
     }

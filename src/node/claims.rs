@@ -54,7 +54,7 @@ impl Claiming {
     pub(super) fn begin(self, state: &StateStore, is_at_known_address: bool, tasks: &Tasks) {
         let node_id = self.directory.identity().node_id;
         if let Some(applied) = state.applied().borrow().log_id {
-            self.log.is_applied(applied.index);
+            self.log.mark_applied(applied.index);
         }
         let has_moved = !is_at_known_address && state.member(node_id).is_some();
         if has_moved && !is_only_voter(&state.voters(), node_id) {
@@ -77,7 +77,7 @@ impl Claiming {
             }
         };
         let directory = self.directory.clone();
-        let noted = blocking(move || directory.claim_taken(claim)).await;
+        let noted = blocking(move || directory.claim_accepted(claim)).await;
         if let Err(error) = noted {
             self.fatal.report(Arc::new(error));
             return;
@@ -95,8 +95,8 @@ impl Claiming {
             return;
         }
         // The log reports a failure itself.
-        if self.log.made_good().await.is_ok() {
-            tracing::info!("the log has again what it had lost");
+        if self.log.clear_loss().await.is_ok() {
+            tracing::info!("the log has recovered its lost entries");
             self.trust.regain(Distrust::LogLostEntries { until: None }.name());
         }
     }
@@ -120,8 +120,8 @@ pub(super) fn rebuild_log(
     let Some(applied) = state.applied().borrow().log_id else { return Ok(()) };
     tracing::error!(
         %damage, applied = applied.index,
-        "the log is damaged: it is made anew behind the state, and the node does not vote until a \
-         leader has given it again what it may have acknowledged since"
+        "the log is corrupt and is rebuilt after the state; the node does not vote until a \
+         leader has resent the entries that it may have acknowledged"
     );
     rebuild(&directory.log_path(), map_bytes, applied, damage)
 }

@@ -165,7 +165,7 @@ impl StartError {
     pub fn code(&self) -> u8 {
         match self {
             Self::Config(_) | Self::NotAnInitialMember { .. } | Self::NothingToFound { .. } => 2,
-            Self::OriginalRuns { .. } | Self::Storage(StorageError::PutBack { .. }) => 14,
+            Self::OriginalRuns { .. } | Self::Storage(StorageError::OutdatedFile { .. }) => 14,
             Self::Consensus(ConsensusError::Removed) => 13,
             Self::Heal(_) => 18,
             _ => 1,

@@ -52,5 +52,5 @@ fn current_keys(state: &StateStore) -> Option<u64> {
     let is_late = || started.elapsed() > COUNT_MAX;
     let visits = Visits::until(&is_late);
     let count = view.count(&KeyRange::all(), view.revision(), &visits).ok()?;
-    visits.so_far().is_continue().then_some(count)
+    visits.control_flow().is_continue().then_some(count)
 }

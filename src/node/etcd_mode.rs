@@ -14,7 +14,7 @@ use crate::config::NodeConfig;
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::storage::directory::takeover::comes_from_etcd;
-use crate::storage::directory::{check_usable, create_directories, is_made, log_link};
+use crate::storage::directory::{check_usable, create_directories, is_initialized, log_link};
 use crate::storage::names::IDENTITY;
 use crate::storage::repair::{PeerBook, discard_if_unused};
 use crate::storage::{Identity, Joining, StorageError, sole_member};
@@ -37,7 +37,7 @@ pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartEr
     if let Some(interrupted) = joining.clone().filter(|it| it.discarded) {
         interrupted.discard(directory)?;
     }
-    if !is_made(directory) {
+    if !is_initialized(directory) {
         return if joining.is_none() { Ok(check_usable(directory)?) } else { Ok(()) };
     }
     if let Some(wal_dir) = mode.wal_dir.clone() {

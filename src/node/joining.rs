@@ -30,7 +30,7 @@ use crate::rpc::transport::{
     ConnectError, ConnectOptions, HandshakeError, call_context, connect_store,
 };
 use crate::storage::detached;
-use crate::storage::directory::{check_ours, create_directories};
+use crate::storage::directory::{check_no_foreign_files, create_directories};
 use crate::storage::{Identity, Joining, StorageError};
 use crate::types::{
     ClusterId, ClusterRequest, ClusterResponse, JoinRequest, JoinTarget, JoinTicket, LogId, Member,
@@ -57,7 +57,7 @@ pub(super) async fn identity(
     peer: SocketAddr,
 ) -> Result<Option<Identity>, StartError> {
     let map_bytes = config.storage.state_map_bytes;
-    let held = blocking(config, move |path| detached::held(path, map_bytes)).await?;
+    let held = blocking(config, move |path| detached::inspect(path, map_bytes)).await?;
     let held = held.map(|(cluster_id, state)| (cluster_id, state.applied));
     let existing = begin(config, held.is_some()).map_err(JoinError::from)?;
     let Some(mut joining) = existing else { return Ok(None) };
@@ -137,14 +137,14 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
         }
         existing.discard(directory)?;
     }
-    let is_initialized = Joining::is_made(directory) && !is_detached;
+    let is_initialized = Joining::is_initialized(directory) && !is_detached;
     if config.contacts().is_empty() || is_initialized {
         return Ok(None);
     }
     // A failed join empties the directory, so it must not start in one that has other files.
     create_directories(directory)?;
     if config.etcd_mode.is_none() {
-        check_ours(directory)?;
+        check_no_foreign_files(directory)?;
     }
     let joining = Joining {
         nonce: entropy::draw(),
@@ -283,7 +283,7 @@ impl From<ConnectError> for ContactError {
 /// Returns whether every further attempt with this address and these keys would fail as well.
 fn is_final(error: &HandshakeError) -> bool {
     match error {
-        HandshakeError::Refused(refusal) => !refusal.is_passing(),
+        HandshakeError::Refused(refusal) => !refusal.is_transient(),
         HandshakeError::Socket(_) | HandshakeError::Timeout => false,
         HandshakeError::NotChainfire
         | HandshakeError::TlsUnexpected

@@ -12,7 +12,7 @@ use crate::auth::credentials::{DEFAULT_CLUSTER_NAME, ROOT_CREDENTIALS_FILE};
 use crate::auth::{ClusterKey, Credentials, IfExposed};
 use crate::config::NodeConfig;
 use crate::entropy;
-use crate::storage::directory::{check_ours, create_directories, is_made};
+use crate::storage::directory::{check_no_foreign_files, create_directories, is_initialized};
 
 /// Returns the cluster key, or `None` if the node runs without authentication.
 pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError> {
@@ -37,11 +37,11 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
             return Ok(Some(key));
         }
     }
-    if is_made(&config.data_dir) || config.etcd_mode.is_some() {
+    if is_initialized(&config.data_dir) || config.etcd_mode.is_some() {
         return Err(StartError::NoClusterKey { key: path, data_dir: config.data_dir.clone() });
     }
     create_directories(&config.data_dir)?;
-    check_ours(&config.data_dir)?;
+    check_no_foreign_files(&config.data_dir)?;
     if config.data_dir.starts_with("~") {
         tracing::warn!("data_dir is in a directory named ~; for your home, give the full path");
     }
@@ -69,7 +69,7 @@ pub(super) fn root_credentials(key: &ClusterKey, data_dir: &Path) -> Credentials
 /// case they were created earlier, and are missing only if they were removed on purpose.
 fn create_root_credentials(key: &ClusterKey, data_dir: &Path) -> Result<(), StartError> {
     let path = data_dir.join(ROOT_CREDENTIALS_FILE);
-    if is_made(data_dir) || path.exists() {
+    if is_initialized(data_dir) || path.exists() {
         return Ok(());
     }
     Ok(key.root_credentials().create(&path)?)

@@ -9,7 +9,7 @@ use crate::config::{LimitsConfig, NodeConfig};
 use crate::net::listener::ConnectionLimits;
 use crate::rpc::server::ListenerLimits;
 use crate::rpc::server::limits::{PEER_BYTES_MAX, PEER_REQUESTS_MAX};
-use crate::service::{Admission, Pace};
+use crate::service::{Admission, RateLimit};
 use crate::storage::log::LogOptions;
 use crate::storage::names::{LOG, STATE};
 use crate::storage::state::StateOptions;
@@ -45,12 +45,12 @@ pub(super) fn peer_limits(limits: &LimitsConfig) -> ListenerLimits {
 
 /// Returns the budget that all clients share, over RPC and over HTTP.
 pub(super) fn client_budget(limits: &LimitsConfig) -> Admission {
-    let pace = Pace {
+    let rate_limit = RateLimit {
         requests_per_second: limits.user_requests_per_second,
         bytes_per_second: limits.user_bytes_per_second,
     };
     Admission::new(to_usize(limits.node_requests_max), to_usize(limits.node_bytes_max))
-        .with_pace(pace)
+        .with_rate_limit(rate_limit)
 }
 
 /// Returns the budget that all peers share.
@@ -109,7 +109,7 @@ pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
         quota_bytes: config.storage.quota_bytes,
         unflushed_bytes_max: to_usize(config.storage.memory_table_bytes_max),
         scrub_bytes_per_second: config.storage.scrub_bytes_per_second,
-        scrub_rest: Duration::from_secs(config.storage.scrub_rest_s),
+        scrub_pause: Duration::from_secs(config.storage.scrub_rest_s),
         ..StateOptions::default()
     }
 }

@@ -9,8 +9,8 @@ use crate::config::{ConfigError, NodeConfig};
 use crate::rpc::transport::ConnectOptions;
 use crate::storage::Identity;
 use crate::storage::StorageError;
-use crate::storage::directory::check_ours;
-use crate::storage::directory::is_made;
+use crate::storage::directory::check_no_foreign_files;
+use crate::storage::directory::is_initialized;
 
 /// The source of a new node's identity. An existing data directory already has one.
 #[derive(Clone)]
@@ -45,14 +45,15 @@ impl Origin {
 /// Refuses to bootstrap if the node has a cluster key and an empty directory, but no other node is
 /// configured. Such a node has more likely lost its disk.
 fn check_may_bootstrap(config: &NodeConfig) -> Result<(), StartError> {
-    if config.learner && config.contacts().is_empty() && !is_made(&config.data_dir) {
+    if config.learner && config.contacts().is_empty() && !is_initialized(&config.data_dir) {
         return Err(ConfigError::LearnerOfNothing.into());
     }
-    if let Err(incomplete @ StorageError::Missing { .. }) = check_ours(&config.data_dir) {
+    if let Err(incomplete @ StorageError::Missing { .. }) = check_no_foreign_files(&config.data_dir)
+    {
         return Err(incomplete.into());
     }
     let was_given_keys = config.auth.cluster_key.is_some();
-    if was_given_keys && config.initial_cluster.is_none() && !is_made(&config.data_dir) {
+    if was_given_keys && config.initial_cluster.is_none() && !is_initialized(&config.data_dir) {
         return Err(StartError::NothingToFound {
             path: config.data_dir.display().to_string(),
             name: config.name.clone(),

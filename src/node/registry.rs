@@ -15,7 +15,7 @@ use crate::consensus::RaftMembership;
 use crate::net::TlsClient;
 use crate::rpc::peer::{AddressBook, Incarnations, PeerConnections};
 use crate::runtime::{Tasks, blocking};
-use crate::storage::directory::is_made;
+use crate::storage::directory::is_initialized;
 use crate::storage::repair::PeerBook;
 use crate::storage::state::StateStore;
 use crate::types::entry_commands::commands_of;
@@ -65,7 +65,8 @@ pub(super) async fn follow(
             }
             if has_moved {
                 let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
-                let save = move || is_made(&data_dir).then(|| PeerBook::write(&data_dir, &listed));
+                let save =
+                    move || is_initialized(&data_dir).then(|| PeerBook::write(&data_dir, &listed));
                 // A failure is only logged, because the file is needed only for repairs.
                 if let Some(Err(error)) = blocking(save).await {
                     tracing::warn!(%error, "cannot save the peer addresses");

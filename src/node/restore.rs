@@ -20,7 +20,7 @@ use crate::entropy;
 use crate::sha256::Sha256;
 use crate::storage::detached::{NO_NODE, detach, restore_snapshot};
 use crate::storage::log::LogOptions;
-use crate::storage::state::{Founding, StateOptions, StateSummary};
+use crate::storage::state::{NewCluster, StateOptions, StateSummary};
 use crate::storage::{Identity, Salvaged, SnapshotFile, StorageError, save_from_directory};
 use crate::types::{ClusterId, LogId, MembershipConfig};
 
@@ -73,9 +73,9 @@ pub fn restore_new_cluster(
     data_dir: &Path,
     name: &str,
     initial_members: Option<&InitialCluster>,
-    revision_step: u64,
+    revision_bump: u64,
 ) -> Result<Restored, RestoreError> {
-    new_cluster_from(&SnapshotFile::open(file)?, data_dir, name, initial_members, revision_step)
+    new_cluster_from(&SnapshotFile::open(file)?, data_dir, name, initial_members, revision_bump)
 }
 
 /// Like [`restore_new_cluster`], from an open file.
@@ -84,7 +84,7 @@ pub(crate) fn new_cluster_from(
     data_dir: &Path,
     name: &str,
     initial_members: Option<&InitialCluster>,
-    revision_step: u64,
+    revision_bump: u64,
 ) -> Result<Restored, RestoreError> {
     let defaults = NodeConfig { name: name.to_owned(), ..NodeConfig::default() };
     let listed = initial_members.is_some();
@@ -94,12 +94,12 @@ pub(crate) fn new_cluster_from(
     let identity = bootstrap::identity(&initial_members, listed, name, incarnation);
     let initial =
         identity.ok_or_else(|| RestoreError::NotAnInitialMember { name: name.to_owned() })?;
-    let cluster_id = restored_cluster_id(initial.cluster_id, &file.digest(), revision_step);
+    let cluster_id = restored_cluster_id(initial.cluster_id, &file.digest(), revision_bump);
     let identity = Identity { cluster_id, ..initial };
     let nodes = initial_members.members();
     let members = MembershipConfig { voter_sets: vec![nodes.keys().copied().collect()], nodes };
     let listed = listed.then(|| initial_members.cluster_id());
-    create_directory(file, data_dir, identity, Some(Founding { members, revision_step }), listed)
+    create_directory(file, data_dir, identity, Some(NewCluster { members, revision_bump }), listed)
 }
 
 /// Restores the state in `file` into `data_dir` as a detached directory. `serve --join` then makes
@@ -146,7 +146,7 @@ fn create_directory(
     file: &SnapshotFile,
     data_dir: &Path,
     identity: Identity,
-    founding: Option<Founding>,
+    founding: Option<NewCluster>,
     listed: Option<ClusterId>,
 ) -> Result<Restored, RestoreError> {
     let map_bytes = NodeConfig::default().storage.state_map_bytes;
@@ -156,12 +156,12 @@ fn create_directory(
 
 /// Derives the ID of a restored cluster. Initial members with the same list, file and step have the
 /// same state and get the same ID, which no other cluster has.
-fn restored_cluster_id(initial: ClusterId, digest: &[u8; 32], revision_step: u64) -> ClusterId {
+fn restored_cluster_id(initial: ClusterId, digest: &[u8; 32], revision_bump: u64) -> ClusterId {
     let mut hasher = Sha256::new();
     hasher.update(RESTORED_DOMAIN);
     hasher.update(initial.0.to_be_bytes());
     hasher.update(digest);
-    hasher.update(revision_step.to_be_bytes());
+    hasher.update(revision_bump.to_be_bytes());
     ClusterId::from_hash(&hasher.finish())
 }
 

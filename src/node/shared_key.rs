@@ -22,7 +22,7 @@ use crate::entropy;
 use crate::net::TlsClient;
 use crate::rpc::peer::key_exchange::fetch;
 use crate::storage::detached::NO_NODE;
-use crate::storage::directory::is_made;
+use crate::storage::directory::is_initialized;
 use crate::storage::names::{CLAIM, IDENTITY};
 use crate::storage::repair::PeerBook;
 use crate::storage::{Identity, durable_file};
@@ -38,10 +38,10 @@ const FIRST_NODE: NodeId = 1;
 pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Result<(), StartError> {
     let (directory, auth) = (&config.data_dir, &config.auth);
     let path = directory.join(CLUSTER_KEY_FILE);
-    let has_run = is_made(directory) && directory.join(CLAIM).exists();
+    let has_run = is_initialized(directory) && directory.join(CLAIM).exists();
     // Until the directory is created, a shared key may stem from an attempt with other flags.
     let is_final = || {
-        is_made(directory)
+        is_initialized(directory)
             || !ClusterKey::load_as(&path, IfExposed::Warn).is_ok_and(|key| key.is_shared())
     };
     if config.etcd_mode.is_none()
@@ -98,7 +98,7 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
 /// Returns this node's ID, if it has one yet, and the peer addresses of the other members.
 fn members(config: &NodeConfig) -> Result<(NodeId, Vec<String>), StartError> {
     let directory = &config.data_dir;
-    let (own, mut members) = if is_made(directory) {
+    let (own, mut members) = if is_initialized(directory) {
         let Identity { node_id, cluster_id, .. } = Identity::read(&directory.join(IDENTITY))?;
         if node_id == NO_NODE && config.join.is_empty() {
             return Err(StartError::Detached { path: directory.display().to_string(), cluster_id });

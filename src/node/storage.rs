@@ -87,7 +87,9 @@ fn open_directory(
                 bootstrap::identity(initial_members, listed, &config.name, entropy::draw())
                     .ok_or_else(|| StartError::NotAnInitialMember { name: config.name.clone() })?;
             match config.etcd_mode {
-                Some(_) => DataDir::create_among_others(&config.data_dir, || initial_member)?,
+                Some(_) => {
+                    DataDir::create_allowing_foreign_files(&config.data_dir, || initial_member)?
+                }
                 None => DataDir::create_or_open(&config.data_dir, || initial_member)?,
             }
         }
@@ -134,8 +136,13 @@ fn open_stores(
 ) -> Result<OpenStorage, StorageError> {
     let log_options = log_options(config);
     let applied = || applied_on_disk(&directory, state_options(config).map_bytes);
-    let log =
-        LogStore::open_beside(&directory, log_options, fatal.clone(), observer.clone(), &applied);
+    let log = LogStore::open_with_state(
+        &directory,
+        log_options,
+        fatal.clone(),
+        observer.clone(),
+        &applied,
+    );
     let purged = log.as_ref().ok().and_then(LogStore::purged).map(|purged| purged.index);
     let (options, hooks) = (state_options(config), observer.clone());
     let state = StateStore::open_with_log(
@@ -153,7 +160,7 @@ fn open_stores(
         }
         opened => opened?,
     };
-    state.scrub_log_too(log.reader());
+    state.include_log_in_scrub(log.reader());
     Ok(OpenStorage { state, log, directory })
 }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
-use super::rate_limit::{NotAdmitted, Pace, RateLimiter};
+use super::rate_limit::{NotAdmitted, RateLimit, RateLimiter};
 use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
 
@@ -30,7 +30,7 @@ pub struct Admission {
     requests: Budget,
     bytes: Budget,
     /// The rate limit of each user.
-    rate_limit: Pace,
+    rate_limit: RateLimit,
     /// The share of each user. Users without a connection or request are evicted periodically.
     shares: Mutex<HashMap<String, Arc<Share>>>,
 }
@@ -71,11 +71,11 @@ impl Admission {
     /// Creates unused budgets.
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let (requests, bytes) = (Budget::new(requests_max), Budget::new(bytes_max));
-        Self { requests, bytes, rate_limit: Pace::default(), shares: Mutex::default() }
+        Self { requests, bytes, rate_limit: RateLimit::default(), shares: Mutex::default() }
     }
 
     /// Sets the rate limit of each user.
-    pub fn with_pace(self, rate_limit: Pace) -> Self {
+    pub fn with_rate_limit(self, rate_limit: RateLimit) -> Self {
         Self { rate_limit, ..self }
     }
 

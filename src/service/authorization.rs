@@ -156,7 +156,7 @@ impl CallerIdentity {
         let Some(took) = slow.is_slow(began) else { return };
         let id = request_id.or(self.line_id()).map_or_else(String::new, |id| id.to_string());
         let user = &self.principal.0;
-        let part = SlowPart { name: what, trace: name, is_whole: true, took };
+        let part = SlowPart { name: what, trace: name, is_root: true, took };
         slow.write(part, format_args!("user={user:?} request_id={id}"));
     }
 

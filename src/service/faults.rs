@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::backend::Backend;
-use crate::actors::watch::Trouble;
+use crate::actors::watch::StreamFault;
 
 /// The minimum lifetime of a stream on a faulty node. Some clients reconnect without a backoff.
 const STREAM_LIFE_MIN: Duration = Duration::from_millis(250);
@@ -38,14 +38,14 @@ impl Backend {
         self: Arc<Self>,
         ends_on: EndsOn,
         opened: Instant,
-    ) -> Trouble {
-        let mut faults = self.watches.troubles();
+    ) -> StreamFault {
+        let mut faults = self.watches.faults();
         loop {
             let fault = *faults.borrow_and_update();
             let due = match fault {
-                Some(Trouble::Stopping) => return Trouble::Stopping,
-                Some(Trouble::Behind) if ends_on != EndsOn::Stop => fault,
-                Some(Trouble::NoQuorum) if ends_on == EndsOn::AnyFault => fault,
+                Some(StreamFault::Stopping) => return StreamFault::Stopping,
+                Some(StreamFault::Behind) if ends_on != EndsOn::Stop => fault,
+                Some(StreamFault::NoQuorum) if ends_on == EndsOn::AnyFault => fault,
                 _ => None,
             };
             if let Some(fault) = due.filter(|_| self.has_other_members()) {
@@ -53,7 +53,7 @@ impl Backend {
                 return fault;
             }
             if faults.changed().await.is_err() {
-                return Trouble::Stopping;
+                return StreamFault::Stopping;
             }
         }
     }

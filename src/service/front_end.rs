@@ -28,7 +28,7 @@ use super::session::Session;
 use super::watch::Watcher;
 use crate::access::Action;
 use crate::actors::NodeReport;
-use crate::actors::watch::Trouble;
+use crate::actors::watch::StreamFault;
 use crate::machine::Rules;
 use crate::rpc::api::{
     LeaseRequest, LeaseResponse, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece,
@@ -368,13 +368,16 @@ impl FrontEnd {
     }
 
     /// Completes when a fault ends a stream that is opened now.
-    pub fn wait_for_fault(&self, ends_on: EndsOn) -> impl Future<Output = Trouble> + Send + use<> {
+    pub fn wait_for_fault(
+        &self,
+        ends_on: EndsOn,
+    ) -> impl Future<Output = StreamFault> + Send + use<> {
         Arc::clone(&self.backend).wait_for_fault(ends_on, Instant::now())
     }
 
     /// Subscribes to this node's current fault, if any.
-    pub fn faults(&self) -> watch::Receiver<Option<Trouble>> {
-        self.backend.watches.troubles()
+    pub fn faults(&self) -> watch::Receiver<Option<StreamFault>> {
+        self.backend.watches.faults()
     }
 
     /// Returns the main revision that this node has applied.

@@ -56,7 +56,7 @@ pub use health::Condition;
 pub use observer::{CallerRefused, NoRequestObserver, RefusedRequest, RequestLog, RequestObserver};
 pub use pages::{Pages, at_revision};
 pub use peers::{CallingPeer, PeerCalls};
-pub use rate_limit::Pace;
+pub use rate_limit::RateLimit;
 pub use reads::{RangeSizeRequest, SortedRangeRequest};
 pub use session::Session;
 pub use watch::Watcher;

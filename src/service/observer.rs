@@ -13,7 +13,7 @@ use crate::types::NodeId;
 /// must not block.
 pub trait RequestObserver: Send + Sync + 'static {
     /// `count` requests were completed. `result` is `ok` or the kind of error.
-    fn answered(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
+    fn completed(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
         let _ = (method, result, count, took);
     }
 
@@ -99,7 +99,7 @@ impl RequestObserver for RequestLog {
         self.metrics.peer_traffic(peer)
     }
 
-    fn answered(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
+    fn completed(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
         self.metrics.requests_answered(method, result, count, took);
     }
 

@@ -70,7 +70,7 @@ impl PeerCalls {
     }
 
     /// Reports that the last connection from a peer has closed.
-    pub fn hung_up(&self, peer: NodeId) {
+    pub fn disconnected(&self, peer: NodeId) {
         self.peers.disconnected(peer);
     }
 

@@ -35,7 +35,7 @@ impl From<NotAdmitted> for RequestError {
 
 /// The rate limits of one user. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pace {
+pub struct RateLimit {
     /// Requests.
     pub requests_per_second: u64,
     /// Bytes of requests and responses.
@@ -50,11 +50,11 @@ impl RateLimiter {
     /// Counts a request. Refuses it, and counts nothing, when the user is too far ahead.
     pub(super) fn take(
         &self,
-        rate_limit: Pace,
+        rate_limit: RateLimit,
         requests: usize,
         bytes: usize,
     ) -> Result<(), NotAdmitted> {
-        if rate_limit == Pace::default() {
+        if rate_limit == RateLimit::default() {
             return Ok(());
         }
         self.take_at(monotonic(), rate_limit, requests, bytes)
@@ -63,7 +63,7 @@ impl RateLimiter {
     fn take_at(
         &self,
         now: Instant,
-        rate_limit: Pace,
+        rate_limit: RateLimit,
         requests: usize,
         bytes: usize,
     ) -> Result<(), NotAdmitted> {
@@ -82,7 +82,7 @@ impl RateLimiter {
     }
 
     /// Counts bytes that were unknown at admission.
-    pub(super) fn add_bytes(&self, rate_limit: Pace, bytes: usize) {
+    pub(super) fn add_bytes(&self, rate_limit: RateLimit, bytes: usize) {
         if rate_limit.bytes_per_second > 0 && bytes > 0 {
             let mut until = self.0.lock();
             advance(&mut until[1], monotonic(), bytes, rate_limit.bytes_per_second);
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_burst_passes_and_then_the_rate_limit_applies() {
         let (limiter, begin) = (RateLimiter::default(), monotonic());
-        let rate_limit = Pace { requests_per_second: 100, bytes_per_second: 0 };
+        let rate_limit = RateLimit { requests_per_second: 100, bytes_per_second: 0 };
         let served = |now| {
             (0..10_000).take_while(|_| limiter.take_at(now, rate_limit, 1, 1 << 30).is_ok()).count()
         };
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn bytes_have_their_own_rate_limit() {
         let (limiter, now) = (RateLimiter::default(), monotonic());
-        let rate_limit = Pace { requests_per_second: 0, bytes_per_second: 1_000 };
+        let rate_limit = RateLimit { requests_per_second: 0, bytes_per_second: 1_000 };
         limiter
             .take_at(now, rate_limit, 1, 5_000)
             .expect("a large one passes when nothing came before");

@@ -51,7 +51,7 @@ impl FrontEnd {
             permit.correct(MESSAGE_BYTES + response.wire_bytes());
         }
         let result = outcome.as_ref().err().map_or("ok", RequestError::name);
-        self.log.answered(method.name, result, 1, started.elapsed());
+        self.log.completed(method.name, result, 1, started.elapsed());
         outcome
     }
 

@@ -18,13 +18,13 @@ use std::fs;
 use std::path::Path;
 
 use super::directory::takeover::Takeover;
-use super::directory::{is_made, log_link, remove_contents, restored};
+use super::directory::{is_initialized, log_link, remove_contents, restored};
 use super::log::reset;
 use super::migrate::prepare_directory;
 use super::names::{LOG, STATE};
 use super::repair::{DistrustMark, PeerBook};
 use super::snapshot::SnapshotFile;
-use super::state::{Founding, StateSummary, restore, summary_of};
+use super::state::{NewCluster, StateSummary, restore, summary_of};
 use super::{DataDir, Identity, StorageError, stopped};
 use crate::types::{ClusterId, NodeId};
 
@@ -42,12 +42,12 @@ pub fn restore_snapshot(
     identity: Identity,
     map_bytes: u64,
     file: &SnapshotFile,
-    new_cluster: Option<Founding>,
+    new_cluster: Option<NewCluster>,
     listed: Option<ClusterId>,
 ) -> Result<StateSummary, StorageError> {
     let node_id = identity.node_id;
     DataDir::create_filled(path, identity, |directory| {
-        if let Some(Founding { members, .. }) = &new_cluster {
+        if let Some(NewCluster { members, .. }) = &new_cluster {
             let peers = members.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone()));
             PeerBook::write(directory, &peers.collect())?;
         }
@@ -110,11 +110,11 @@ pub fn detach(
 ///
 /// # Errors
 /// The directory is in use or corrupt.
-pub fn held(
+pub fn inspect(
     path: &Path,
     map_bytes: u64,
 ) -> Result<Option<(ClusterId, StateSummary)>, StorageError> {
-    if !is_made(path) {
+    if !is_initialized(path) {
         return Ok(None);
     }
     let directory = DataDir::open_existing(path)?;
@@ -143,7 +143,7 @@ fn check_trusted(directory: &DataDir) -> Result<(), StorageError> {
 /// # Errors
 /// The directory is in use, or an I/O operation fails.
 pub fn empty(path: &Path) -> Result<(), StorageError> {
-    if is_made(path) {
+    if is_initialized(path) {
         let directory = DataDir::open_existing(path)?;
         if directory.identity().node_id != NO_NODE {
             return Ok(());
@@ -163,7 +163,7 @@ pub fn create_open_or_adopt(
     identity: Identity,
     map_bytes: u64,
 ) -> Result<(DataDir, bool), StorageError> {
-    let (directory, fresh) = DataDir::create_among_others(path, || identity.clone())?;
+    let (directory, fresh) = DataDir::create_allowing_foreign_files(path, || identity.clone())?;
     let found = directory.identity();
     if found.node_id != NO_NODE || found.cluster_id != identity.cluster_id {
         return Ok((directory, fresh));

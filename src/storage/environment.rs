@@ -362,7 +362,7 @@ pub(crate) struct DiskSpace {
 }
 
 /// Returns the size and the free space of the file system that holds `path`, which must exist.
-pub(crate) fn disk_room(path: &Path) -> Result<DiskSpace, StorageError> {
+pub(crate) fn disk_space(path: &Path) -> Result<DiskSpace, StorageError> {
     if let Some((total_bytes, free_bytes)) = crate::failpoint::small_disk() {
         return Ok(DiskSpace { total_bytes, free_bytes });
     }

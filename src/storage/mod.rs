@@ -27,7 +27,7 @@
 //! Imports go in one direction. From the bottom up, the modules are `layout` and `pages` (record
 //! and page formats), `directory`, `snapshot`, `log` and `state`. Above them are the modules that
 //! use both log and state: `repair`, `stopped`, `newer`, `migrate`, `contents`, `detached` and
-//! `salvage`. `tests/floors/corridors.rs` has the whole order.
+//! `salvage`. `tests/layers/module_order.rs` has the whole order.
 //!
 //! A failed write or sync is fatal, because the contents of the disk are unknown until a new
 //! process reads them. The store reports the failure to its [`FatalSink`] and rejects all later

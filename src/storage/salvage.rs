@@ -120,7 +120,8 @@ async fn save_copy(
     let directory = DataDir::open_existing(copy)?;
     let (fatal, _failure) = FatalSink::channel();
     let applied = || applied_on_disk(&directory, state.map_bytes);
-    let log = LogStore::open_beside(&directory, log, fatal.clone(), Arc::new(NoHooks), &applied)?;
+    let log =
+        LogStore::open_with_state(&directory, log, fatal.clone(), Arc::new(NoHooks), &applied)?;
     let purged = log.purged().map(|purged| purged.index);
     // An unfinished compaction must not continue: the same directory always gives the same file.
     let pins = HistoryPins::permanent();

@@ -91,7 +91,7 @@ mod tests {
         std::fs::write(&database, [7; 4_096 * 4]).unwrap();
         let refused = |what: &str| {
             let error = check(directory.path()).unwrap_err().to_string();
-            assert!(error.contains("did not stop in order"), "{what}: {error}");
+            assert!(error.contains("did not shut down cleanly"), "{what}: {error}");
         };
         refused("it was never marked");
         mark(directory.path()).unwrap();

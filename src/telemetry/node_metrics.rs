@@ -151,7 +151,7 @@ impl NodeMetrics {
     }
 
     /// Runs the periodic upkeep until the future is dropped.
-    pub(crate) async fn keep_up(self) {
+    pub(crate) async fn run_upkeep_loop(self) {
         let mut interval = tokio::time::interval(UPKEEP_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -36,7 +36,7 @@ pub struct SlowPart<'a> {
     /// The write's request ID in the replicated log, or `None` for a read.
     pub trace: Option<RequestName>,
     /// Whether this is the whole request, as measured by the node that received it.
-    pub is_whole: bool,
+    pub is_root: bool,
     /// How long it took.
     pub took: Duration,
 }
@@ -57,7 +57,7 @@ impl SlowLog {
 
     /// Also exports slow requests by OTLP over HTTP to the collector at `address` (`HOST:PORT`).
     /// `node` is the name of this node.
-    pub fn told_to(self, address: Option<&str>, node: &str, tasks: &Tasks) -> Self {
+    pub fn with_collector(self, address: Option<&str>, node: &str, tasks: &Tasks) -> Self {
         let spans = address.map(|address| export(address.to_owned(), node.to_owned(), tasks));
         Self { spans, ..self }
     }
@@ -71,10 +71,10 @@ impl SlowLog {
 
     /// Exports the span, and logs a line unless the rate limit has been reached.
     pub fn write(&self, part: SlowPart<'_>, details: Arguments<'_>) {
-        let SlowPart { name, trace, is_whole, took } = part;
+        let SlowPart { name, trace, is_root, took } = part;
         if let Some(spans) = &self.spans {
             // The span is dropped if the queue to the collector is full.
-            let _ = spans.try_send(Span::new(name, details.to_string(), trace, is_whole, took));
+            let _ = spans.try_send(Span::new(name, details.to_string(), trace, is_root, took));
         }
         let Some(left_out) = self.admit(clock::monotonic()) else { return };
         let trace = trace.map_or_else(String::new, |name| name.to_string());

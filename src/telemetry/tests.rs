@@ -176,7 +176,7 @@ async fn the_upkeep_runs_the_callbacks_between_scrapes_until_it_is_dropped() {
     let (calls, mut seen) = tokio::sync::watch::channel(());
     metrics.on_scrape(move |_| calls.send_replace(()));
     let upkeep = tokio_util::task::AbortOnDropHandle::new(crate::runtime::run_root(
-        metrics.clone().keep_up(),
+        metrics.clone().run_upkeep_loop(),
     ));
     seen.changed().await.expect("the callback ran");
     drop(upkeep);

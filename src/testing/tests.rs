@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use futures_util::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{Cluster, ClusterError};
 use crate::client::{Error, Failure};
@@ -16,24 +16,10 @@ use crate::node::{ExitReason, Node};
 use crate::runtime::{PANIC_AT_START, TaskKind, TaskTree};
 use crate::storage::DataDir;
 use crate::types::{Distrust, KeyRange, OperationError};
-
-/// A timeout far above what any wait here takes.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+use crate::wait::{WAIT_MAX, eventually};
 
 /// An owner, and the name of its task.
 type Task = (&'static str, &'static str);
-
-async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let done = async {
-        loop {
-            if let Some(outcome) = attempt().await {
-                return outcome;
-            }
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(WAIT_MAX, done).await.unwrap_or_else(|_| panic!("never happened: {what}"))
-}
 
 /// Starts two nodes, one of which joins, with every kind of background work.
 async fn busy_cluster(directory: &Path) -> Result<Cluster, ClusterError> {

@@ -248,10 +248,10 @@ pub enum OperationError {
 /// Returns the message for a data directory that is not the latest one of its node.
 pub(crate) fn stale_start(node_id: u64, counter: u64) -> String {
     format!(
-        "this data directory of node {node_id} is a copy, or was put back older: the cluster knows \
-         start {counter} of it, which this one does not continue; start the directory that ran last, \
-         or, if a healthy majority has the data, remove the node with 'chainfire member remove \
-         {node_id}', move this directory aside and start it with --join"
+        "this data directory of node {node_id} is a copy, or was restored from an older copy: it \
+         does not continue start {counter}, the last one that the cluster accepted; start the \
+         directory that ran last, or, if a healthy majority has the data, remove the node with \
+         'chainfire member remove {node_id}', move this directory aside and start it with --join"
     )
 }
 

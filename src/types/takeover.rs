@@ -23,7 +23,7 @@ pub struct Elector {
     pub rank: Rank,
     /// It needs a majority of each of these to win.
     pub voter_sets: Vec<BTreeSet<u64>>,
-    pub step: Step,
+    pub step: ElectionStep,
 }
 
 /// The end of a member's etcd log. Its ID breaks a tie.
@@ -35,7 +35,7 @@ pub struct Rank {
 
 /// A member's progress in the election. It is persisted before it is reported to another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Step {
+pub enum ElectionStep {
     Waiting,
     /// It has fenced etcd's files, and voted for this member.
     Voted(Rank),

@@ -344,7 +344,7 @@ async fn a_key_ends_on_its_day_and_counts_only_in_its_networks() {
     let from = |network: &str| vec![network.parse().expect("a network")];
     let never = 0;
     let ended = KeyLimits { ends_seconds: 1, networks: Vec::new(), ..KeyLimits::default() };
-    assert!(limited(ended).await.is_err_and(|error| error.contains("has ended")));
+    assert!(limited(ended).await.is_err_and(|error| error.contains("has expired")));
     let elsewhere =
         KeyLimits { ends_seconds: never, networks: from("192.0.2.0/24"), ..KeyLimits::default() };
     assert!(limited(elsewhere).await.is_err_and(|error| error.contains("this address")));

@@ -183,7 +183,7 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
         ("cut", &good[..good.len() - 33], "truncated"),
         ("other", b"not a snapshot, but long enough to be read as one", "not a snapshot"),
         ("newer", &newer, "header is corrupt"),
-        ("longer", &longer, "goes on after its end"),
+        ("longer", &longer, "has trailing bytes"),
     ];
     for (name, bytes, reason) in cases {
         let path = cluster.directory().join(name);

@@ -78,7 +78,7 @@ async fn missing_backups_are_reported_while_a_member_is_down() {
     cluster.client().put("key", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     cluster.nodes[0].kill();
-    let found = "warning: none are scheduled on the members that answer";
+    let found = "warning: none are scheduled on the members that respond";
     wait_found(&cluster.endpoints(), &[found]).await;
 }
 

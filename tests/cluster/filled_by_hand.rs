@@ -184,7 +184,7 @@ async fn a_backup_that_the_log_has_left_behind_is_replaced_and_the_node_says_so(
     ]);
     let place = start_by(&mut cluster, "n2", &data_dir, &printed_command(&printed));
     cluster.nodes[place].wait_ready();
-    check_it_was_replaced(&cluster, place, "the log begins behind entry").await;
+    check_it_was_replaced(&cluster, place, "the log begins after entry").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,7 +213,7 @@ async fn a_copy_that_went_another_way_is_replaced_though_the_log_has_its_index()
     );
     let place = start_by(&mut cluster, "n2", &data_dir, &command);
     cluster.nodes[place].wait_ready();
-    check_it_was_replaced(&cluster, place, "and that of the log of term").await;
+    check_it_was_replaced(&cluster, place, "but the log's entry has term").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -251,12 +251,12 @@ async fn a_copy_of_a_member_that_runs_or_was_killed_is_refused_by_name() {
         refused(&["snapshot", "detach", text(&data_dir), "--name", name])
     };
     let line = detached("of-a-running-one");
-    assert!(line.contains("was copied while its node ran"), "{line}");
+    assert!(line.contains("was copied while its node was running"), "{line}");
     cluster.nodes[0].kill();
     let data_dir = cluster.directory().join("of-a-killed-one");
     copy(&cluster.nodes[0].data_dir, &data_dir);
     let line = refused(&["snapshot", "detach", text(&data_dir), "--name", "n2"]);
-    assert!(line.contains("did not stop in order"), "{line}");
+    assert!(line.contains("did not shut down cleanly"), "{line}");
     // Started and stopped, it is one that can be copied.
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();

@@ -30,7 +30,7 @@ async fn founders_wait_for_the_last_one_and_say_for_whom() {
     cluster.nodes[1].start();
     for place in [0, 1] {
         let node = &cluster.nodes[place];
-        wait_logged(node, &["WARN", "every founder has answered", "n3"]).await;
+        wait_logged(node, &["WARN", "every initial member to respond", "n3"]).await;
         assert_eq!(
             crate::cluster::http::get(node.http, "/livez").lines().next(),
             Some("HTTP/1.1 200 OK")
@@ -65,7 +65,8 @@ async fn wiped_founders_found_nothing_beside_one_that_holds_data() {
         cluster.nodes[place].start();
     }
     for place in [1, 2] {
-        wait_logged(&cluster.nodes[place], &["WARN", "every founder has answered", "n1"]).await;
+        wait_logged(&cluster.nodes[place], &["WARN", "every initial member to respond", "n1"])
+            .await;
     }
     cluster.nodes[0].start();
     for place in [1, 2] {

@@ -91,13 +91,15 @@ async fn a_directory_that_was_put_back_older_is_refused() {
     put_back(&older, &cluster.nodes[follower].data_dir);
     cluster.nodes[follower].start();
     refused(&mut cluster.nodes[follower]);
-    assert!(cluster.nodes[follower].log().contains("is a copy, or was put back older"));
+    assert!(
+        cluster.nodes[follower].log().contains("is a copy, or was restored from an older copy")
+    );
 
     put_back(&newer, &cluster.nodes[follower].data_dir);
     fs::copy(older.join("CLAIM"), cluster.nodes[follower].data_dir.join("CLAIM")).expect("copied");
     cluster.nodes[follower].start();
     refused(&mut cluster.nodes[follower]);
-    assert!(cluster.nodes[follower].log().contains("CLAIM is older than the state beside it"));
+    assert!(cluster.nodes[follower].log().contains("CLAIM is older than the state"));
 
     put_back(&newer, &cluster.nodes[follower].data_dir);
     cluster.nodes[follower].restart();

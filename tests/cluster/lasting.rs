@@ -90,7 +90,7 @@ async fn members_that_slept_through_changes_elect_a_member_they_do_not_know() {
     cluster.nodes[0].kill();
     // The learner first, so that it is there to say "unknown".
     cluster.nodes[learner].start();
-    cluster.nodes[learner].wait_logged("the peer is not reached").await;
+    cluster.nodes[learner].wait_logged("peer is unreachable").await;
     cluster.nodes[2].start();
     let client = cluster.client_of(newcomer);
     eventually("n3 and n5 are a majority", async || client.put("after", "1").await.ok()).await;

@@ -130,7 +130,7 @@ async fn a_follower_that_lost_an_acknowledged_write_elects_nobody_without_it() {
         let found = cluster.client_of(place).get(key.clone()).await.expect("answered");
         assert!(found.is_some(), "node {place} has the write");
     }
-    cluster.nodes[follower].wait_logged("the log has again what it had lost").await;
+    cluster.nodes[follower].wait_logged("the log has recovered its lost entries").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,7 +162,7 @@ async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it
     cluster.nodes[follower].restart();
     assert!(says_that_it_lost_entries(&cluster.nodes[follower]));
     cluster.wait_converged().await;
-    cluster.nodes[leader].wait_logged("holds less of the log than it acknowledged").await;
+    cluster.nodes[leader].wait_logged("lost acknowledged log entries").await;
     let id = cluster.status_of(follower).await.expect("it answers").node_id;
     let lost = format!("chainfire_raft_follower_lost_entries_total{{peer=\"{id}\"}}");
     assert_eq!(metric(&cluster.nodes[leader], &lost), 1.0);
@@ -268,7 +268,7 @@ async fn a_member_whose_log_is_damaged_makes_it_anew_behind_its_state() {
     }
     cluster.client().put("meanwhile", "value").await.expect("acknowledged");
     cluster.nodes[follower].restart();
-    assert!(cluster.nodes[follower].log().contains("it is made anew behind the state"));
+    assert!(cluster.nodes[follower].log().contains("is rebuilt after the state"));
     cluster.wait_converged().await;
     // It votes and counts again.
     cluster.nodes[leader].kill();

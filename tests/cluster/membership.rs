@@ -280,7 +280,8 @@ async fn a_change_that_a_dead_leader_left_half_done_is_completed() {
     })
     .await;
     client.put("key", "again").await.expect("the cluster goes on");
-    let completed = cluster.nodes.iter().any(|node| node.log().contains("left half done"));
+    let completed =
+        cluster.nodes.iter().any(|node| node.log().contains("unfinished membership change"));
     assert!(completed, "a later leader completed it");
 }
 

@@ -92,6 +92,6 @@ async fn a_collector_gets_the_parts_of_a_slow_write_in_one_trace() {
     })
     .await;
     for node in &cluster.nodes {
-        assert!(!node.log().contains("does not take traces"), "{}", node.log());
+        assert!(!node.log().contains("cannot export traces"), "{}", node.log());
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! RELEASE_NAME=98a12fe RELEASE_BINARY=path/to/chainfire RELEASE_SOURCE=path/to/checkout \
-//!     cargo test --test interface -- --ignored record
+//!     cargo test --test integration -- --ignored interface::record
 //! ```
 
 mod arguments;

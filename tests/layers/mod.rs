@@ -4,11 +4,11 @@
 //! at `crate::` or climbs out of its room by `super::`, and asks whether the room the file is in
 //! may know the room the path leads to. A room that is on no floor is an error, so that a new room
 //! is given its place here and in `src/lib.rs`. `corridors` asks the same within a room, and
-//! `circles` of its folders. `sizes` says how long functions may be,
-//! and `settings` that no key of the configuration is ignored.
+//! `circles` of its folders. `settings` checks that
+//! no key of the configuration is ignored.
 
 mod circles;
-mod corridors;
+mod module_order;
 mod settings;
 mod source;
 
@@ -164,7 +164,7 @@ fn every_room_is_on_the_floor_that_the_crate_documents() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lib.rs");
     let text = fs::read_to_string(root).expect("a readable source file");
     for (number, rooms) in FLOORS {
-        let start = format!("//! floor {number} ");
+        let start = format!("//! layer {number} ");
         let line = text.lines().find(|line| line.starts_with(&start)).expect("the floor's line");
         for room in rooms.iter().filter(|room| **room != "client") {
             assert!(line.contains(room), "`{room}` is not in {line:?}");

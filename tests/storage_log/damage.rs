@@ -37,8 +37,8 @@ async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
-    assert!(!log.reader().read_through(&|_| false).unwrap(), "it ended when it was told to");
-    assert!(log.reader().read_through(&|_| true).unwrap(), "it is whole");
+    assert!(!log.reader().verify_all(&|_| false).unwrap(), "it ended when it was told to");
+    assert!(log.reader().verify_all(&|_| true).unwrap(), "it is whole");
     drop(log);
     let payload = [7u64.to_be_bytes(), 31u64.to_be_bytes()].concat();
     flip(directory.path(), &payload, 3);
@@ -47,7 +47,7 @@ async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
     assert_eq!(indexes(&read(&log, 0..31).await.unwrap()), (0..31).collect::<Vec<_>>());
     assert_eq!(indexes(&read(&log, 32..50).await.unwrap()), (32..50).collect::<Vec<_>>());
     assert!(watch.current().is_none());
-    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
     assert!(message.starts_with("log entry 31 in "), "{message}");
     let message = read(&log, 20..40).await.unwrap_err().to_string();
     assert!(message.starts_with("log entry 31 in "), "{message}");
@@ -71,7 +71,7 @@ async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
 
     let (log, watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!(read(&log, 0..500).await.unwrap().len(), 500);
-    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
     assert!(message.contains("it has another page's number"), "{message}");
     assert_eq!(watch.current().unwrap().to_string(), message, "the node is told");
 }
@@ -109,7 +109,7 @@ async fn one_damaged_copy_of_the_vote_is_made_good_and_two_are_named() {
     copies.iter().for_each(damage);
     let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the vote in "), "{message}");
-    assert!(message.contains("neither vote.0 nor vote.1 is whole"), "{message}");
+    assert!(message.contains("neither vote.0 nor vote.1 is intact"), "{message}");
 }
 
 /// Flips a bit in block `block` of a segment of the journal.
@@ -248,7 +248,7 @@ async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_reme
         let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         append(&log, entries(7, kept..20)).await.unwrap();
         assert!(log.lost().is_some(), "having more entries is not having these again");
-        log.made_good().await.unwrap();
+        log.clear_loss().await.unwrap();
         assert_eq!(log.lost(), None);
         drop(log);
         let (log, _watch) = open(directory.path(), DATABASE).unwrap();
@@ -283,14 +283,14 @@ async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
         let (mut log, mut watch) = open(directory.path(), DATABASE).unwrap();
         append(&log, entries(7, 0..50)).await.unwrap();
         match applied {
-            true => log.is_applied(20),
+            true => log.mark_applied(20),
             false => log.save_committed(Some(log_id(7, 20))).await.unwrap(),
         }
         log.truncate_after(Some(log_id(7, 20))).await.unwrap();
         let refused = log.truncate_after(Some(log_id(7, 19))).await.unwrap_err().to_string();
-        assert!(refused.contains("wants entries from 20 on cut off"), "{refused}");
+        assert!(refused.contains("would truncate the entries from 20 on"), "{refused}");
         let fatal = watch.failed().await;
-        assert!(matches!(*fatal, StorageError::CutBelowApplied { .. }), "{fatal}");
+        assert!(matches!(*fatal, StorageError::TruncatesApplied { .. }), "{fatal}");
         drop(log);
         let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         assert_eq!(log.stats().unwrap().last_index, Some(20));
@@ -317,7 +317,7 @@ async fn a_file_that_is_no_database_is_named() {
     std::fs::write(database(directory.path()), vec![7; 100_000]).unwrap();
     let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the database in "), "{message}");
-    assert!(message.contains("is not one of LMDB's"), "{message}");
+    assert!(message.contains("is not an LMDB meta page"), "{message}");
 }
 
 #[tokio::test]
@@ -334,7 +334,7 @@ async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
         }
         assert!(acknowledged.len() < 1000, "the map never filled");
     };
-    let says = "reached its 262144 bytes; raise its map size and restart the node, no \
+    let says = "reached its limit of 262144 bytes; raise its map size and restart the node, no \
                 acknowledged write is lost";
     assert!(failure.contains(says), "{failure}");
     assert!(acknowledged.len() > 10, "{}", acknowledged.len());

@@ -91,11 +91,14 @@ impl Image {
     async fn recover(&self, applied: Option<LogId>) -> (Vec<RaftEntry>, Option<Option<u64>>) {
         let directory = self.restore();
         let (sink, hooks) = (FatalSink::channel().0, Arc::new(NoHooks));
-        let mut log =
-            LogStore::open_beside(&data_dir(directory.path()).unwrap(), TINY, sink, hooks, &|| {
-                applied
-            })
-            .unwrap();
+        let mut log = LogStore::open_with_state(
+            &data_dir(directory.path()).unwrap(),
+            TINY,
+            sink,
+            hooks,
+            &|| applied,
+        )
+        .unwrap();
         let (found, lost) = (read(&log, 0..99).await.unwrap(), log.lost());
         let next = log.get_log_state().await.unwrap().last_log_id.unwrap().index + 1;
         append(&log, entries(9, [next])).await.unwrap();
@@ -253,10 +256,10 @@ async fn the_scrub_finds_damage_to_an_entry_that_is_still_in_memory() {
     let directory = tempfile::tempdir().unwrap();
     let (log, watch) = open(directory.path(), SMALL).unwrap();
     append(&log, entries(1, 0..9)).await.unwrap();
-    assert!(log.reader().read_through(&|_| true).unwrap());
+    assert!(log.reader().verify_all(&|_| true).unwrap());
     fs::write(directory.path().join("log/segment.0000000001"), vec![0; SMALL.segment_bytes])
         .unwrap();
-    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
     assert!(message.contains("block 1 of segment.0000000001 is damaged"), "{message}");
     assert_eq!(watch.current().unwrap().to_string(), message);
 }
@@ -269,7 +272,7 @@ async fn a_scrub_that_cannot_open_a_segment_is_incomplete_and_stops_nothing() {
     let segment = directory.path().join("log/segment.0000000001");
     fs::remove_file(&segment).unwrap();
     std::os::unix::fs::symlink(&segment, &segment).unwrap();
-    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
     assert!(message.contains("segment.0000000001"), "{message}");
     assert!(watch.current().is_none());
 }

@@ -75,13 +75,13 @@ async fn what_was_compacted_is_told_until_it_is_removed() {
     let last = store.applied().borrow().revision;
     execute(&store, compact(last)).await;
     let view = store.view().unwrap();
-    assert_eq!((view.compact_revision(), view.first_whole_revision().unwrap()), (last, 0));
+    assert_eq!((view.compact_revision(), view.first_complete_revision().unwrap()), (last, 0));
     let from = Revision::new(2, 0);
     assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 3);
 
     store.flush().await.unwrap();
     wait_for("compaction has finished", || {
-        store.view().unwrap().first_whole_revision().unwrap() == last
+        store.view().unwrap().first_complete_revision().unwrap() == last
     });
     assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 3, "a view stays");
     let view = store.view().unwrap();

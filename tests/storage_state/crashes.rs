@@ -437,7 +437,7 @@ async fn a_full_map_is_fatal_and_clear_and_a_larger_one_goes_on() {
         assert!(index < 100_000, "the map never fills");
     };
     let fatal = watch.failed().await.to_string();
-    assert!(fatal.contains("reached its 524288 bytes; raise its map size"), "{fatal}");
+    assert!(fatal.contains("reached its limit of 524288 bytes; raise its map size"), "{fatal}");
     assert!(failure.ends_with(&fatal), "{failure}");
     drop(store);
     let (store, _watch) = open(directory.path(), unhurried()).unwrap();

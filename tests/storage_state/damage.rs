@@ -97,8 +97,8 @@ async fn a_file_that_is_cut_short_is_named_before_it_is_mapped() {
         fs::write(&data, contents).unwrap();
         open(path.path(), unhurried()).map(|_| ()).unwrap_err().to_string()
     };
-    assert!(refused(&whole[..3 * 4_096]).contains("cut short"));
-    assert!(refused(&whole[..9_000]).contains("cut short"));
+    assert!(refused(&whole[..3 * 4_096]).contains("it is truncated"));
+    assert!(refused(&whole[..9_000]).contains("it is truncated"));
     assert!(refused(&whole[..4_000]).contains("meta page"));
     assert!(refused(&vec![0; whole.len()]).contains("meta page 0"));
     assert!(refused(&[]).contains("is missing"));
@@ -180,7 +180,7 @@ async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
 async fn the_scrub_finds_what_nobody_reads() {
     let path = TempDir::new().unwrap();
     let options =
-        StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest: Duration::ZERO, ..hasty() };
+        StateOptions { scrub_bytes_per_second: 1 << 40, scrub_pause: Duration::ZERO, ..hasty() };
     let (store, told) = open_telling(path.path(), options);
     fill(&store).await;
     let passes = told.passes.load(Ordering::SeqCst);
@@ -225,8 +225,11 @@ async fn the_scrub_finds_a_branch_page_that_leads_elsewhere() {
     }
     fs::write(&data, contents).unwrap();
 
-    let options =
-        StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest: Duration::ZERO, ..unhurried() };
+    let options = StateOptions {
+        scrub_bytes_per_second: 1 << 40,
+        scrub_pause: Duration::ZERO,
+        ..unhurried()
+    };
     let (store, told) = open_telling(path.path(), options);
     wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
     let named = told.named.lock().unwrap().clone();
@@ -254,8 +257,8 @@ async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {
         }
         fs::write(&data, contents).unwrap();
 
-        let scrub_rest = Duration::from_secs(3_600);
-        let options = StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest, ..unhurried() };
+        let scrub_pause = Duration::from_secs(3_600);
+        let options = StateOptions { scrub_bytes_per_second: 1 << 40, scrub_pause, ..unhurried() };
         let (store, told) = open_telling(path.path(), options);
         wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
         let named = told.named.lock().unwrap().clone();

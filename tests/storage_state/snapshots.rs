@@ -156,7 +156,7 @@ async fn damage_is_found_and_named() {
     let truncated = damaged(&file, copies.path(), |bytes| bytes.truncate(size / 2));
     assert!(refusal(&truncated).starts_with("it is truncated in chunk "));
     let longer = damaged(&file, copies.path(), |bytes| bytes.push(0));
-    assert_eq!(refusal(&longer), "it goes on after its end; fetch it again");
+    assert_eq!(refusal(&longer), "it has trailing bytes; fetch it again");
     let empty = damaged(&file, copies.path(), Vec::clear);
     assert_eq!(refusal(&empty), "it is truncated in its header; fetch it again");
     let foreign = damaged(&file, copies.path(), |bytes| bytes[0] = 0);

@@ -45,7 +45,7 @@ async fn tls_lets_nobody_in_without_the_right_key() {
     soon(right.connect()).await.expect("let in");
 
     let unsigned = refusal(alone.client().tls(ours.clone())).await;
-    assert!(unsigned.contains("wants signed requests"), "{unsigned}");
+    assert!(unsigned.contains("requires signed requests"), "{unsigned}");
     let wrong = Credentials::generate(&credentials.cluster_name, &mut chainfire::entropy::source());
     let wrong = refusal(alone.client().tls(ours).credentials(&wrong)).await;
     assert!(wrong.contains("SignatureDoesNotMatch"), "{wrong}");
@@ -62,7 +62,10 @@ async fn a_client_certificate_is_required_and_must_be_of_the_ca() {
     let alone = Alone::start(TlsConfig { client, ..TlsConfig::default() }).await;
 
     let without = refusal(alone.client().tls(authority.client())).await;
-    assert!(without.contains("the node wants a client certificate; give --tls-cert"), "{without}");
+    assert!(
+        without.contains("the node requires a client certificate; specify --tls-cert"),
+        "{without}"
+    );
 
     let theirs = authority.client_with(other.issue("stranger", &["client"]));
     let stranger = refusal(alone.client().tls(theirs)).await;
@@ -88,12 +91,12 @@ async fn a_node_that_is_not_the_one_is_not_talked_to() {
     let alone = Alone::start(TlsConfig { client, ..TlsConfig::default() }).await;
 
     let stranger = refusal(alone.client().tls(other.client())).await;
-    assert!(stranger.contains("not signed by the CA given"), "{stranger}");
+    assert!(stranger.contains("not signed by the configured CA"), "{stranger}");
 
     let port = alone.node.client_addr().port();
     let misnamed = alone.client_at(&format!("localhost:{port}")).tls(authority.client());
     let misnamed = refusal(misnamed).await;
-    assert!(misnamed.contains("certificate is not for localhost"), "{misnamed}");
+    assert!(misnamed.contains("certificate is not valid for localhost"), "{misnamed}");
     alone.node.shutdown().await;
 }
 
@@ -119,13 +122,16 @@ async fn both_sides_say_what_is_wrong_when_one_speaks_tls_and_the_other_does_not
     let client = Some(section(&identity, None));
     let alone = Alone::start(TlsConfig { client, ..TlsConfig::default() }).await;
     let plain = refusal(alone.client()).await;
-    assert!(plain.contains("the node wants TLS; give --tls-ca FILE"), "{plain}");
+    assert!(
+        plain.contains("the node requires TLS; specify its CA certificate with --tls-ca FILE"),
+        "{plain}"
+    );
     alone.refused("client", "no_tls").await;
     alone.node.shutdown().await;
 
     let alone = Alone::start(TlsConfig::default()).await;
     let tls = refusal(alone.client().tls(authority.client())).await;
-    assert!(tls.contains("the node does not speak TLS there"), "{tls}");
+    assert!(tls.contains("the node does not use TLS on this port"), "{tls}");
     alone.refused("client", "unexpected_tls").await;
     alone.node.shutdown().await;
 }

@@ -46,7 +46,7 @@ fn every_unfit_file_is_one_line_that_names_it_and_says_what_to_do() {
 
     let mixed = IdentityFiles { key: other.key.clone(), ..good.clone() };
     let mixed = error(mixed, None);
-    assert!(mixed.contains("is not that of the certificate"), "{mixed}");
+    assert!(mixed.contains("does not match the certificate"), "{mixed}");
 
     fs::set_permissions(&good.key, fs::Permissions::from_mode(0o644)).expect("ours");
     let open = error(good, None);

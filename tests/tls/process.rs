@@ -62,6 +62,6 @@ fn a_hangup_changes_nothing_on_a_node_without_certificates() {
     let config = config(&files.path().join("data"), TlsConfig::default());
     let mut node = start(&config, &files.path().join("node.toml"));
     node.signal("HUP");
-    node.wait_logged("the log filter was read again");
+    node.wait_logged("reloaded the log filter");
     stop(node);
 }

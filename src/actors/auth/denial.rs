@@ -12,8 +12,8 @@ pub enum Denial {
         access_key_id: String,
     },
     /// The access key has expired.
-    #[error("key {access_key_id} has ended; make another with `key create`")]
-    KeyEnded {
+    #[error("access key {access_key_id} has expired; create another with `key create`")]
+    KeyExpired {
         /// The ID of the access key.
         access_key_id: String,
     },
@@ -44,7 +44,7 @@ impl Denial {
     pub fn name(&self) -> &'static str {
         match self {
             Self::KeyNotInForce { .. } => "key_not_in_force",
-            Self::KeyEnded { .. } => "key_ended",
+            Self::KeyExpired { .. } => "key_ended",
             Self::KeyFromElsewhere { .. } => "key_from_elsewhere",
             Self::KeyOnlyReads { .. } => "key_only_reads",
             Self::NotPermitted { .. } => "not_permitted",

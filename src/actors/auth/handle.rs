@@ -161,7 +161,7 @@ fn check_credential(
     }
     let Some(limits) = view.limits_of(access_key_id) else { return Ok(()) };
     if limits.is_over(clock::wall().as_secs()) {
-        return Err(Denial::KeyEnded { access_key_id: id() });
+        return Err(Denial::KeyExpired { access_key_id: id() });
     }
     if !limits.is_from(from) {
         return Err(Denial::KeyFromElsewhere { access_key_id: id() });

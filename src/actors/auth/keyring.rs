@@ -22,7 +22,7 @@ use super::uses::today;
 use super::view::AuthView;
 use crate::auth::password::{self, PASSWORD_ID, SALT_BYTES};
 use crate::auth::seal::NONCE_BYTES;
-use crate::auth::token::{Shown, TokenClaim, TokenKey};
+use crate::auth::token::{PresentedCredential, TokenClaim, TokenKey};
 use crate::auth::{
     CERTIFICATE_ID, ClusterKey, Credentials, KeyCache, KeyLookup, KnownKey, NODE_KEY_ID, Scope,
     SealedFor, SecretKey, SigningKey, UnsealError,
@@ -113,17 +113,17 @@ impl Keyring {
         let ends_seconds = Some(key.limits.ends_seconds).filter(|ends| *ends > 0);
         let expires_seconds = ends_seconds.map_or(expires_seconds, |it| it.min(expires_seconds));
         let known = self.open(key).ok()?;
-        let shown = Shown::AccessKey { id: id.to_owned(), version: key.version };
+        let presented = PresentedCredential::AccessKey { id: id.to_owned(), version: key.version };
         let is_same = self.token_keys[0].is_same(known.expose(), secret);
-        is_same.then(|| self.token_keys[0].issue(&TokenClaim { shown, expires_seconds }))
+        is_same.then(|| self.token_keys[0].issue(&TokenClaim { presented, expires_seconds }))
     }
 
     /// Issues a token for a user name and password. Returns `None` if the password is wrong or the
     /// user is not active. This takes tens of milliseconds of CPU time, even for an unknown user.
     pub fn log_in(&self, user: &str, password: &str, expires_seconds: u64) -> Option<String> {
         let view = Arc::clone(&self.views.borrow());
-        let shown = self.check_password(&view, user, password)?;
-        Some(self.token_keys[0].issue(&TokenClaim { shown, expires_seconds }))
+        let presented = self.check_password(&view, user, password)?;
+        Some(self.token_keys[0].issue(&TokenClaim { presented, expires_seconds }))
     }
 
     fn open_password(&self, password: &Password) -> Option<SecretKey> {
@@ -131,7 +131,12 @@ impl Keyring {
         self.cluster.open(&password.sealed_hash, &self.sealed_for(&id, password.version)).ok()
     }
 
-    fn check_password(&self, view: &AuthView, user: &str, given: &str) -> Option<Shown> {
+    fn check_password(
+        &self,
+        view: &AuthView,
+        user: &str,
+        given: &str,
+    ) -> Option<PresentedCredential> {
         let known = view.password(user);
         let stored = known.and_then(|password| self.open_password(password));
         let is_same = match stored {
@@ -145,8 +150,9 @@ impl Keyring {
                 self.token_keys[0].is_same(stored?.expose(), hashed.expose())
             }
         };
-        let shown = Shown::Password { user: user.to_owned(), version: known?.version };
-        is_same.then_some(shown)
+        let presented =
+            PresentedCredential::Password { user: user.to_owned(), version: known?.version };
+        is_same.then_some(presented)
     }
 
     /// Hashes and seals a password. This takes as long as logging in with it.
@@ -172,14 +178,14 @@ impl Keyring {
     /// cluster, has expired, or was issued for a credential that is no longer active.
     pub fn bearer(&self, token: &str, now_seconds: u64) -> Option<SessionUser> {
         let claim = self.token_keys.iter().find_map(|key| key.verify(token, now_seconds));
-        let shown = claim?.shown;
+        let presented = claim?.presented;
         let view = self.views.borrow();
-        let (name, access_key_id) = match shown {
-            Shown::AccessKey { id, version } => {
+        let (name, access_key_id) = match presented {
+            PresentedCredential::AccessKey { id, version } => {
                 let (_, user) = view.active_key(&id).filter(|(key, _)| key.version == version)?;
                 (user.name.clone(), id)
             }
-            Shown::Password { user, version } => {
+            PresentedCredential::Password { user, version } => {
                 view.password(&user).filter(|password| password.version == version)?;
                 (user, password::credential_id(version))
             }
@@ -332,7 +338,7 @@ impl SessionKeys for ClientKeys {
         self.0.cache.signing_key(&self.0.in_force(), access_key_id, scope)
     }
 
-    fn can_tell(&self, access_key_id: &str) -> bool {
+    fn knows_keys(&self, access_key_id: &str) -> bool {
         access_key_id == NODE_KEY_ID || self.0.has_users()
     }
 }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::lineage::Lineage;
-use crate::storage::directory::is_made;
+use crate::storage::directory::is_initialized;
 use crate::storage::names::BACKUPS;
 use crate::storage::{durable_file, envelope};
 
@@ -73,7 +73,7 @@ impl Catalog {
     }
 
     fn save(&self) {
-        if self.path.parent().is_some_and(is_made)
+        if self.path.parent().is_some_and(is_initialized)
             && let Err(error) =
                 durable_file::replace(&self.path, &envelope::seal(VERSION, &self.entries))
         {

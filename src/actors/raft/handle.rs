@@ -247,7 +247,7 @@ impl RaftHandle {
     /// Returns the users, roles and access keys that this node has applied. A caller that sees a
     /// change also sees all changes applied before it.
     pub fn access(&self) -> Arc<AccessTables> {
-        self.parts.engine.state().access_now()
+        self.parts.engine.state().current_access()
     }
 
     /// Subscribes to the staged deletes, which are visible but not yet written to disk.

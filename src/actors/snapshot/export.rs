@@ -83,7 +83,7 @@ impl Downloads {
 
     /// Returns a snapshot that a client opened.
     pub(super) fn opened(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
-        self.raft.trust().check_gives()?;
+        self.raft.trust().check_exports()?;
         self.get(digest).ok_or_else(|| unavailable("the snapshot is no longer open; reopen it"))
     }
 
@@ -126,7 +126,7 @@ impl Downloads {
         request: SnapshotOpenRequest,
         export: impl FnOnce(u64) -> BoxFuture<'static, Result<SnapshotFile, RequestError>>,
     ) -> Result<SnapshotOpened, RequestError> {
-        self.raft.trust().check_gives()?;
+        self.raft.trust().check_exports()?;
         if let Some(file) = request.resume.and_then(|digest| self.get(&digest)) {
             return self.ready(file);
         }
@@ -198,7 +198,7 @@ impl Downloads {
         &self,
         StreamRead { id, from }: StreamRead,
     ) -> Result<StreamPiece, RequestError> {
-        self.raft.trust().check_gives()?;
+        self.raft.trust().check_exports()?;
         let Some(OpenSnapshot::Stream(export)) = self.source(&id) else {
             return Err(RequestError::Refused {
                 reason: "the stream is no longer open".to_owned(),
@@ -266,7 +266,7 @@ pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFi
 
 /// Opens an export of the whole applied state, if no majority contradicts it.
 pub(super) async fn open_export(raft: &RaftSnapshots) -> Result<Export, RequestError> {
-    raft.trust().check_gives()?;
+    raft.trust().check_exports()?;
     let export = raft.state().open_export().await.map_err(|error| raft.unreadable(&error))?;
     raft.check_not_contradicted().await?;
     tracing::info!(revision = export.header().revision, "exporting a snapshot");

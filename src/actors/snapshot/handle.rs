@@ -76,7 +76,7 @@ impl SnapshotHandle {
         least: u64,
     ) -> Result<Option<StreamHead>, RequestError> {
         let raft = &self.context.raft;
-        raft.trust().check_gives()?;
+        raft.trust().check_exports()?;
         if raft.applied_log_id().is_none_or(|applied| applied.index < least) {
             return Err(unavailable(&format!("the node has not applied entry {least}")));
         }
@@ -92,7 +92,7 @@ impl SnapshotHandle {
         node: NodeId,
         request: StreamRead,
     ) -> Result<StreamPiece, RequestError> {
-        self.context.raft.trust().check_gives()?;
+        self.context.raft.trust().check_exports()?;
         let outbox = self.context.raft.outbox();
         let export = match outbox.source_of(node) {
             Some(OpenSnapshot::Stream(export)) if export.head().id == request.id => export,
@@ -146,7 +146,7 @@ impl SnapshotHandle {
     /// Fails if the node is untrusted, has no state yet, or cannot write the snapshot.
     pub async fn export(&self) -> Result<SnapshotFile, RequestError> {
         let raft = &self.context.raft;
-        raft.trust().check_gives()?;
+        raft.trust().check_exports()?;
         let applied = raft.applied_log_id().map_or(0, |applied| applied.index);
         self.export_from(applied).await
     }
@@ -185,7 +185,7 @@ impl SnapshotHandle {
     /// Fails without changing anything if that is not possible now.
     pub async fn defragment(&self) -> Result<Defragmented, RequestError> {
         let raft = &self.context.raft;
-        raft.trust().check_gives()?;
+        raft.trust().check_exports()?;
         // A problem with the copy says nothing about the state, which is unchanged.
         let refused = |error: DefragmentError| RequestError::Refused { reason: error.to_string() };
         raft.state().defragment().await.map_err(refused)

@@ -66,7 +66,7 @@ impl Seedings {
     /// Starts a seeding, or reports its progress. Fails while this node is untrusted.
     pub(super) fn seed(&mut self, request: SeedRequest) -> Result<SeedReport, PeerRefusal> {
         let trust = self.raft.trust();
-        if !trust.may(Duty::Gives) {
+        if !trust.may(Duty::Exports) {
             return Err(PeerRefusal::Untrusted { reason: trust.describe() });
         }
         let running = &mut self.running;

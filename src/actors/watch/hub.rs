@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::index::WatchIndex;
-use super::liveness::Trouble;
+use super::liveness::StreamFault;
 use super::one_watch::{ReadyWatches, Watch};
 use super::recent::{REVISION_BYTES_MAX, RecentEvents, RevisionEvents, bytes_of};
 use crate::machine::StateView as _;
@@ -39,7 +39,7 @@ pub struct WatchHub {
 #[derive(Default)]
 struct HubInner {
     state: Mutex<HubState>,
-    fault: watch::Sender<Option<Trouble>>,
+    fault: watch::Sender<Option<StreamFault>>,
     first_added: Notify,
 }
 
@@ -60,11 +60,11 @@ impl WatchHub {
 
     /// Closes every stream, because the node is stopping.
     pub fn close(&self) {
-        self.inner.fault.send_replace(Some(Trouble::Stopping));
+        self.inner.fault.send_replace(Some(StreamFault::Stopping));
     }
 
     /// Subscribes to the node's faults. The node checks for them as long as there is a subscriber.
-    pub(crate) fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
+    pub(crate) fn faults(&self) -> watch::Receiver<Option<StreamFault>> {
         self.inner.fault.subscribe()
     }
 
@@ -73,15 +73,15 @@ impl WatchHub {
     pub(super) fn needs_liveness_check(&self) -> bool {
         let fault = *self.inner.fault.borrow();
         match fault {
-            Some(fault) => fault != Trouble::Stopping,
+            Some(fault) => fault != StreamFault::Stopping,
             None => self.inner.fault.receiver_count() > 0 || self.watches() > 0,
         }
     }
 
     /// Publishes the current fault, or its absence. Returns whether that is a change.
-    pub(super) fn report(&self, fault: Option<Trouble>) -> bool {
+    pub(super) fn report(&self, fault: Option<StreamFault>) -> bool {
         self.inner.fault.send_if_modified(|known| {
-            *known != Some(Trouble::Stopping) && std::mem::replace(known, fault) != fault
+            *known != Some(StreamFault::Stopping) && std::mem::replace(known, fault) != fault
         })
     }
 
@@ -193,7 +193,7 @@ impl WatchHub {
         // Recently compacted history is still on disk, so a watch that is in sync does not miss it.
         let is_first = from.main == 1;
         if from.main < view.compact_revision()
-            && (is_first || from.main < view.first_whole_revision()?)
+            && (is_first || from.main < view.first_complete_revision()?)
         {
             // The state was replaced by a snapshot, or this node was far behind.
             self.skip(view.compact_revision());

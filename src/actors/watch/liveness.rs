@@ -8,7 +8,7 @@
 //! # What must stay true
 //! - A failover that takes less than [`CONFIRM_MAX`] is not a fault.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
-//! - [`Trouble::Stopping`] is final.
+//! - [`StreamFault::Stopping`] is final.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The reason why this node's streams may miss changes in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Trouble {
+pub enum StreamFault {
     /// This node is partitioned, or the cluster has no quorum. The node cannot distinguish the two.
     #[error("this node cannot reach a quorum; use another node")]
     NoQuorum,
@@ -44,8 +44,8 @@ pub enum Trouble {
     Stopping,
 }
 
-impl From<Trouble> for RequestError {
-    fn from(trouble: Trouble) -> Self {
+impl From<StreamFault> for RequestError {
+    fn from(trouble: StreamFault) -> Self {
         Self::Unavailable { reason: trouble.to_string() }
     }
 }
@@ -67,7 +67,7 @@ pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
     }
 }
 
-async fn probe(raft: &RaftHandle) -> Option<Trouble> {
+async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
     let leadership = || {
         let progress = raft.progress();
         progress.leader_id.map(|leader_id| (leader_id, progress.term))
@@ -82,5 +82,5 @@ async fn probe(raft: &RaftHandle) -> Option<Trouble> {
     // A newly elected leader, or one that has just gone silent, is no evidence of a quorum.
     let was_led = before.is_some() && before == leadership();
     let is_heard = raft.without_leader() < CONFIRM_MAX / 2;
-    Some(if was_led && is_heard { Trouble::Behind } else { Trouble::NoQuorum })
+    Some(if was_led && is_heard { StreamFault::Behind } else { StreamFault::NoQuorum })
 }

@@ -18,7 +18,7 @@ use ractor::ActorProcessingErr;
 use tokio::time::sleep;
 
 pub use hub::WatchHub;
-pub use liveness::Trouble;
+pub use liveness::StreamFault;
 pub(crate) use one_watch::{ReadyWatches, Watch};
 
 use super::child::ChildActor;

@@ -61,7 +61,7 @@ pub(crate) struct ReadyWatches {
     /// The user that owns them.
     pub(crate) user: Principal,
     queue: Mutex<VecDeque<Arc<Watch>>>,
-    pub(crate) came: Notify,
+    pub(crate) notify: Notify,
 }
 
 impl ReadyWatches {
@@ -84,7 +84,7 @@ impl ReadyWatches {
 
     /// Drops the watches that were closed while queued, if there are many. `watches` is the number
     /// of open watches.
-    pub(crate) fn forget_ended(&self, watches: usize, is_known: impl Fn(&Arc<Watch>) -> bool) {
+    pub(crate) fn forget_closed(&self, watches: usize, is_known: impl Fn(&Arc<Watch>) -> bool) {
         let mut queue = self.queue.lock();
         if queue.len() > 2 * watches + CLOSED_MAX {
             queue.retain(is_known);
@@ -93,7 +93,7 @@ impl ReadyWatches {
 
     fn put(&self, watch: Arc<Watch>) {
         self.queue.lock().push_back(watch);
-        self.came.notify_one();
+        self.notify.notify_one();
     }
 }
 
@@ -219,7 +219,7 @@ mod tests {
         for _ in 0..10 * CLOSED_MAX {
             let create = CreateWatch { start_revision: 1, ..CreateWatch::new(1, KeyRange::all()) };
             Watch::new(create, Arc::clone(&ready)).touch(1);
-            ready.forget_ended(0, |_| false);
+            ready.forget_closed(0, |_| false);
         }
         assert!(ready.queue.lock().len() <= CLOSED_MAX);
     }

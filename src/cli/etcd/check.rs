@@ -10,12 +10,12 @@ use crate::cli::failure::CommandError;
 use crate::cli::terminal::Terminal;
 use crate::cli::transfer::etcd::download_from;
 use crate::config::NodeConfig;
-use crate::etcd::database::convert::{ConvertError, Converted, Source};
+use crate::etcd::database::convert::{ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
 use crate::node::takeover::source;
 use crate::storage::directory::holds_data;
 use crate::storage::directory::takeover::{check_names, has_etcd_data};
-use crate::storage::environment::disk_room;
+use crate::storage::environment::disk_space;
 use crate::{clock, entropy};
 
 /// The part of the pause that does not depend on the size: starting, electing and reconnecting.
@@ -39,7 +39,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         (data_dir.join("member"), tempfile::tempdir()?, runtime.enter());
     let key = ClusterKey::generate_shared(&mut entropy::source());
     let convert =
-        |data: &Source<'_>| source::convert(config, data, scratch.path(), &key, &|_| true);
+        |data: &EtcdData<'_>| source::convert(config, data, scratch.path(), &key, &|_| true);
     let mut started = clock::monotonic();
     let converted = if has_etcd_data(data_dir) && !MemberDirectory::is_in_use(&member) {
         terminal.line(format!("source      {}", member.display()))?;
@@ -59,7 +59,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         Backend::read(&database).map_err(ConvertError::from).and_then(|backend| {
             source::check_trust(config, backend.members.len())?;
             let members = backend.members.values().cloned().collect();
-            convert(&Source {
+            convert(&EtcdData {
                 database: &database,
                 path: Path::new(url),
                 backend: &backend,
@@ -106,7 +106,7 @@ fn describe(
         "space       {} in addition to etcd's files, plus the log",
         ByteSize(*state_bytes)
     ))?;
-    let Ok(disk) = disk_room(&config.data_dir) else { return Ok(Vec::new()) };
+    let Ok(disk) = disk_space(&config.data_dir) else { return Ok(Vec::new()) };
     let limit = source::limit_on(config, disk.total_bytes, disk.free_bytes);
     terminal.line(format!(
         "limit       {}, by the quota and {} of free space",

@@ -9,7 +9,7 @@ use super::sources::FlagValues;
 use super::urls::{listeners, urls};
 use super::{FlagError, members, tls};
 use crate::config::{DEFAULT_NAME, ETCD_PORT, EtcdMode, ListenUrl, NodeConfig, OptionalListener};
-use crate::storage::directory::{is_made, log_link};
+use crate::storage::directory::{is_initialized, log_link};
 use crate::storage::names::LOG;
 use crate::types::etcd_records::address_of;
 use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
@@ -220,7 +220,7 @@ fn wal_dir(given: &FlagValues, config: &NodeConfig) -> Result<Option<PathBuf>, F
             || it.is_dir() && !it.starts_with(&log) && !it.starts_with(data_dir.join("member"))
     };
     let wal_dir = given.text("wal-dir").map(PathBuf::from).filter(is_separate);
-    let is_new = !is_made(data_dir) && config.join.is_empty();
+    let is_new = !is_initialized(data_dir) && config.join.is_empty();
     let reason = match &wal_dir {
         None if let Ok(target) = log.read_link()
             && log_link::is_ours(&target) =>

@@ -14,7 +14,7 @@ use crate::cli::peer_url::{DEFAULT_TOKEN, is_among};
 use crate::cli::shell::quoted;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::storage::directory::takeover::{comes_from_etcd, has_etcd_data};
-use crate::storage::directory::{holds_data, is_made};
+use crate::storage::directory::{holds_data, is_initialized};
 use crate::types::etcd_records::is_plain;
 
 const LIST: &str = "initial-cluster";
@@ -31,7 +31,7 @@ struct Listed<'a> {
 }
 
 pub(super) fn configure(given: &FlagValues, config: &mut NodeConfig) -> Result<(), FlagError> {
-    let has_data = is_made(&config.data_dir) || comes_from_etcd(&config.data_dir);
+    let has_data = is_initialized(&config.data_dir) || comes_from_etcd(&config.data_dir);
     if let Some(flag) = DISCOVERY.into_iter().find(|flag| given.text(flag).is_some() && !has_data) {
         let instead = "list the members in --initial-cluster";
         return Err(FlagError::Refused { flag: flag.to_owned(), instead });

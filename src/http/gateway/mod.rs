@@ -69,7 +69,7 @@ use crate::config::HttpConfig;
 use crate::entropy;
 #[cfg(feature = "console")]
 use crate::http::console::ClusterJson;
-use crate::net::listener::Place;
+use crate::net::listener::ConnectionSlot;
 use crate::service::{Caller, FrontEnd, RefusedRequest};
 
 /// The OpenAPI description of the routes.
@@ -112,7 +112,7 @@ pub struct Gateway {
 #[derive(Clone, Debug)]
 pub(super) struct Remote {
     pub(super) address: SocketAddr,
-    pub(super) place: Arc<Place>,
+    pub(super) slot: Arc<ConnectionSlot>,
 }
 
 impl Remote {
@@ -120,7 +120,7 @@ impl Remote {
     /// authentication is off. Beyond that quota, it stays in the pool for unknown callers, and is
     /// served while that pool has capacity.
     fn admit(&self, caller: &Caller) {
-        let _ = self.place.admit(&caller.holder());
+        let _ = self.slot.admit(&caller.holder());
     }
 }
 

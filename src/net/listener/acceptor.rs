@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::bound::{Bound, UNIX_ADDRESS};
 use super::slots::Slots;
 use super::{
-    Connection, ConnectionLimits, Place, PlainConnection, Protocol, SetupError, StopSignal,
+    Connection, ConnectionLimits, ConnectionSlot, PlainConnection, Protocol, SetupError, StopSignal,
 };
 use crate::net::socket::TcpStream;
 use crate::net::tls::{Opened, TlsServer};
@@ -105,25 +105,25 @@ impl<P: Protocol> Acceptor<P> {
         remote: SocketAddr,
     ) {
         let acceptor = self.clone();
-        let place = Arc::new(self.slots.enter(remote.ip()));
+        let slot = Arc::new(self.slots.enter(remote.ip()));
         connections.spawn(async move {
             tokio::select! {
-                () = acceptor.serve(socket, remote, place.clone()) => {}
-                () = place.closed() => acceptor.protocol.record_failure(remote, SetupError::Crowded),
+                () = acceptor.serve(socket, remote, slot.clone()) => {}
+                () = slot.closed() => acceptor.protocol.record_failure(remote, SetupError::Crowded),
             }
         });
     }
 
     /// Sets up a connection and serves it until it ends.
-    async fn serve(&self, socket: TcpStream, remote: SocketAddr, place: Arc<Place>) {
-        let set_up_by = Instant::now() + self.limits.setup_timeout;
+    async fn serve(&self, socket: TcpStream, remote: SocketAddr, slot: Arc<ConnectionSlot>) {
+        let setup_deadline = Instant::now() + self.limits.setup_timeout;
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
-            opened = self.open(socket, remote, set_up_by) => opened,
+            opened = self.open(socket, remote, setup_deadline) => opened,
             () = stop.requested() => return,
         };
         if let Some(stream) = opened {
-            self.protocol.serve(Connection { stream, remote, place, set_up_by, stop }).await;
+            self.protocol.serve(Connection { stream, remote, slot, setup_deadline, stop }).await;
         }
     }
 
@@ -133,7 +133,7 @@ impl<P: Protocol> Acceptor<P> {
         &self,
         socket: TcpStream,
         remote: SocketAddr,
-        set_up_by: Instant,
+        setup_deadline: Instant,
     ) -> Option<Stream> {
         if remote != UNIX_ADDRESS
             && let Err(error) = configure_socket(&socket, self.limits.unacknowledged_max)
@@ -142,11 +142,11 @@ impl<P: Protocol> Acceptor<P> {
             return None;
         }
         let Some(tls) = &self.tls else { return Some(Stream::Plain(socket)) };
-        let error = match timeout_at(set_up_by, tls.open(socket)).await {
+        let error = match timeout_at(setup_deadline, tls.open(socket)).await {
             Ok(Ok(Opened::Tls(stream))) => return Some(Stream::Tls(stream)),
             Ok(Ok(Opened::Plain(socket))) if tls.is_optional => return Some(Stream::Plain(socket)),
             Ok(Ok(Opened::Plain(socket))) => {
-                let until = set_up_by;
+                let until = setup_deadline;
                 self.protocol.refuse_plain(PlainConnection { socket, remote, until }).await;
                 return None;
             }

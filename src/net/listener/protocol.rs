@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Place, StopSignal};
+use super::{ConnectionSlot, StopSignal};
 use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsError};
 
@@ -17,10 +17,10 @@ pub struct Connection {
     pub stream: Stream,
     /// The remote address.
     pub remote: SocketAddr,
-    /// Its slot. [`Place::admit`] protects it from eviction by newer connections.
-    pub place: Arc<Place>,
+    /// Its slot. [`ConnectionSlot::admit`] protects it from eviction by newer connections.
+    pub slot: Arc<ConnectionSlot>,
     /// The deadline for the protocol's handshake.
-    pub set_up_by: Instant,
+    pub setup_deadline: Instant,
     /// Signals the connection to shut down.
     pub stop: StopSignal,
 }

@@ -82,7 +82,7 @@ struct Unknown {
 
 /// The slot of one connection. Dropping it frees the slot.
 #[derive(Debug)]
-pub struct Place {
+pub struct ConnectionSlot {
     table: Arc<Mutex<Table>>,
     number: u64,
     closed: Arc<Notify>,
@@ -139,11 +139,11 @@ impl Slots {
     }
 
     /// Assigns an unknown slot to a new connection.
-    pub(super) fn enter(&self, address: IpAddr) -> Place {
+    pub(super) fn enter(&self, address: IpAddr) -> ConnectionSlot {
         let closed = Arc::new(Notify::new());
         let number =
             lock(&self.0).enter(Unknown { origin: Origin::of(address), closed: closed.clone() });
-        Place { table: Arc::clone(&self.0), number, closed }
+        ConnectionSlot { table: Arc::clone(&self.0), number, closed }
     }
 }
 
@@ -199,7 +199,7 @@ impl Table {
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Returns a slot that belongs to no real listener.
     #[cfg(test)]
     pub fn alone() -> Self {
@@ -232,7 +232,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         lock(&self.table).leave(self.number);
     }
@@ -251,7 +251,7 @@ mod tests {
     const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
     const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
 
-    fn is_closed(slot: &Place) -> bool {
+    fn is_closed(slot: &ConnectionSlot) -> bool {
         slot.closed().now_or_never().is_some()
     }
 

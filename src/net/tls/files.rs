@@ -81,7 +81,7 @@ pub enum TlsFileError {
     },
     /// The private key does not match the certificate.
     #[error(
-        "the key {} is not that of the certificate {}; give the two that were made together",
+        "the private key {} does not match the certificate {}; specify a matching pair",
         key.display(), certificate.display()
     )]
     OtherKey {

@@ -303,7 +303,7 @@ impl Repair<'_> {
 
     fn peer_failed(&mut self, node: NodeId, why: &str) -> Outcome {
         if self.logged_failures.insert(node, why.to_owned()).as_deref() != Some(why) {
-            tracing::warn!(node, why, "a member gives no healthy state; going on asking");
+            tracing::warn!(node, why, "cannot get a healthy state from a member; retrying");
         }
         Outcome::PeerFailed
     }

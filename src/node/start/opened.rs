@@ -195,7 +195,7 @@ impl Opened {
             },
             command_format: config.command_format,
             slow: Arc::new(
-                SlowLog::new(Duration::from_millis(config.limits.slow_request_ms)).told_to(
+                SlowLog::new(Duration::from_millis(config.limits.slow_request_ms)).with_collector(
                     config.otlp_endpoint.as_deref(),
                     &held.name,
                     &self.prepared.lifetime.tasks.root(),

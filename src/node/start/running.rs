@@ -76,7 +76,7 @@ impl Running {
         let probes: Vec<_> = probes.collect();
         let http = self.serve_http(listeners.http, front_end(FrontEndCalls::HTTP), readiness);
         let clients = server::serve(listeners.client, store(), limits, budget, requests);
-        self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().keep_up());
+        self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().run_upkeep_loop());
         let endpoints = self.endpoints(&http, probes.first());
         let shutdown_max = Duration::from_millis(config.limits.shutdown_timeout_ms);
         let Self { prepared: Prepared { metrics, lifetime, .. }, storage, actors, .. } = self;

@@ -7,10 +7,10 @@
 //! higher-ranked one, and never campaigns again. Only then may its voters vote again. A winner
 //! never withdraws, so its majority is never released.
 
-use crate::types::takeover::{Elector, Rank, Step};
+use crate::types::takeover::{ElectionStep, Elector, Rank};
 
 /// Returns a member's next step. Its information about the others may be incomplete and outdated.
-pub(super) fn next_step(own: &Elector, others: &[Elector]) -> Step {
+pub(super) fn next_step(own: &Elector, others: &[Elector]) -> ElectionStep {
     let all = || others.iter().chain([own]);
     let has_quorum = |candidate: &Elector, supports: &dyn Fn(&Elector) -> bool| {
         let counts = |member: &&u64| all().any(|it| it.rank.member == **member && supports(it));
@@ -22,21 +22,22 @@ pub(super) fn next_step(own: &Elector, others: &[Elector]) -> Step {
     let best = electable.map(|it| it.rank).max().filter(|best| *best >= own.rank);
     // A changed rank means that the member ran etcd again before it voted.
     let has_withdrawn = |rank: Rank| {
-        let is_out =
-            |it: &Elector| it.rank != rank || matches!(it.step, Step::Voted(vote) if vote != rank);
+        let is_out = |it: &Elector| {
+            it.rank != rank || matches!(it.step, ElectionStep::Voted(vote) if vote != rank)
+        };
         others.iter().any(|it| it.rank.member == rank.member && is_out(it))
     };
     match (own.step, best) {
-        (Step::Waiting, Some(best)) => Step::Voted(best),
-        (Step::Voted(vote), _)
+        (ElectionStep::Waiting, Some(best)) => ElectionStep::Voted(best),
+        (ElectionStep::Voted(vote), _)
             if vote == own.rank && has_quorum(own, &|it| it.step == own.step) =>
         {
-            Step::Won
+            ElectionStep::Won
         }
-        (Step::Voted(vote), Some(best))
+        (ElectionStep::Voted(vote), Some(best))
             if best > vote && (vote == own.rank || has_withdrawn(vote)) =>
         {
-            Step::Voted(best)
+            ElectionStep::Voted(best)
         }
         (step, _) => step,
     }
@@ -57,7 +58,7 @@ mod tests {
         Elector {
             rank: Rank { last: LogId { term: 2, index }, member },
             voter_sets,
-            step: Step::Waiting,
+            step: ElectionStep::Waiting,
         }
     }
 
@@ -68,12 +69,13 @@ mod tests {
 
     /// Returns the winner. A majority of each of its voter sets must be fenced, with no later entry.
     fn winner(members: &[Elector]) -> Option<u64> {
-        let winners = Vec::from_iter(members.iter().filter(|it| it.step == Step::Won));
+        let winners = Vec::from_iter(members.iter().filter(|it| it.step == ElectionStep::Won));
         assert!(winners.len() <= 1, "{members:?}");
         let winner = winners.first()?;
         for set in &winner.voter_sets {
-            let behind =
-                members.iter().filter(|it| it.step != Step::Waiting && it.rank <= winner.rank);
+            let behind = members
+                .iter()
+                .filter(|it| it.step != ElectionStep::Waiting && it.rank <= winner.rank);
             assert!(
                 2 * behind.filter(|it| set.contains(&it.rank.member)).count() > set.len(),
                 "{members:?}"
@@ -122,7 +124,7 @@ mod tests {
     fn a_minority_does_not_fence() {
         for members in 2..=5 {
             let half = &cluster(members)[..members as usize / 2];
-            assert!(half.iter().all(|own| next_step(own, half) == Step::Waiting));
+            assert!(half.iter().all(|own| next_step(own, half) == ElectionStep::Waiting));
         }
     }
 

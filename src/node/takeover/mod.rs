@@ -56,7 +56,7 @@ use crate::storage::detached::finish_takeover;
 use crate::storage::directory::takeover::Takeover;
 use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError};
-use crate::types::takeover::{Elector, Invitation, Rank, Report, Step};
+use crate::types::takeover::{ElectionStep, Elector, Invitation, Rank, Report};
 use crate::types::{ClusterId, NodeId};
 
 /// How often a conversion reports its progress.
@@ -145,7 +145,11 @@ pub(super) fn reporter(
 }
 
 impl Member<'_> {
-    async fn decide(&self, etcd: &Arc<MemberDirectory>, step: Step) -> Result<Outcome, StartError> {
+    async fn decide(
+        &self,
+        etcd: &Arc<MemberDirectory>,
+        step: ElectionStep,
+    ) -> Result<Outcome, StartError> {
         let (cluster, cancel) = (etcd.wal.cluster_id, CancellationToken::new());
         let _cancel_at_shutdown = cancel.clone().drop_guard();
         let mut changes = self.status.subscribe();
@@ -225,7 +229,7 @@ impl Member<'_> {
         mut own: Elector,
     ) -> Result<Option<Invitation>, StartError> {
         let (mut changes, mut is_proxy) = (self.status.subscribe(), false);
-        while own.step != Step::Won {
+        while own.step != ElectionStep::Won {
             self.status.send_modify(|status| status.own = Report::Electing(cluster, own.clone()));
             let (others, invitation, peers, may_proxy) = {
                 let status = changes.borrow_and_update();
@@ -246,7 +250,7 @@ impl Member<'_> {
                 own.step = step;
                 continue;
             }
-            if let Step::Voted(Rank { member, .. }) = step {
+            if let ElectionStep::Voted(Rank { member, .. }) = step {
                 self.report(format!(
                     "etcd's files are fenced; waiting until member {member:x} is elected and serves"
                 ));

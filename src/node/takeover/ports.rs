@@ -46,7 +46,7 @@ impl Protocol for Port {
     /// A failure closes the connection, which is all that the client needs to know.
     async fn serve(
         &self,
-        Connection { mut stream, remote, place, set_up_by, mut stop }: Connection,
+        Connection { mut stream, remote, slot, setup_deadline, mut stop }: Connection,
     ) {
         let served = async {
             match &self.service {
@@ -56,7 +56,7 @@ impl Protocol for Port {
                         let report = self.status.borrow().own.clone();
                         exchange.serve(&mut stream, &report).await.ok()
                     };
-                    timeout_at(set_up_by, report).await.ok()?
+                    timeout_at(setup_deadline, report).await.ok()?
                 }
                 Service::Probes => {
                     let probe =
@@ -64,10 +64,10 @@ impl Protocol for Port {
                     let served = http1::Builder::new()
                         .keep_alive(false)
                         .serve_connection(TokioIo::new(stream), probe);
-                    timeout_at(set_up_by, served).await.ok()?.ok()
+                    timeout_at(setup_deadline, served).await.ok()?.ok()
                 }
                 Service::Proxy { has_tls } => {
-                    place.admit(&remote.ip().to_string()).ok()?;
+                    slot.admit(&remote.ip().to_string()).ok()?;
                     let mut upstream = self.connect(*has_tls).await?;
                     copy_bidirectional(&mut stream, &mut upstream).await.ok().map(drop)
                 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
-use crate::etcd::database::convert::{self, ConvertError, Converted, Source};
+use crate::etcd::database::convert::{self, ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Member, MemberDirectory};
 use crate::node::limits::state_options;
 use crate::storage::budget::{Usage, divide};
@@ -45,12 +45,12 @@ pub(super) fn has_key_file(config: &NodeConfig) -> bool {
 
 /// Describes the data to convert in case this member wins. It is listed first and as a voter,
 /// because it must then be able to lead.
-pub fn source_of(etcd: &MemberDirectory) -> Source<'_> {
+pub fn source_of(etcd: &MemberDirectory) -> EtcdData<'_> {
     let (mut members, id) = (etcd.membership.members.clone(), etcd.wal.member_id);
     let mut own = members.remove(&id).or(etcd.membership.leaving.get(&id).cloned());
     own.iter_mut().for_each(|own: &mut Member| own.is_learner = false);
     let members = own.into_iter().chain(members.into_values()).collect();
-    Source {
+    EtcdData {
         database: &etcd.database,
         path: &etcd.database_path,
         backend: &etcd.backend,
@@ -62,7 +62,7 @@ pub fn source_of(etcd: &MemberDirectory) -> Source<'_> {
 /// Converts the data into a new data directory, of which only the state is used.
 pub fn convert(
     config: &NodeConfig,
-    source: &Source<'_>,
+    source: &EtcdData<'_>,
     into: &Path,
     key: &ClusterKey,
     progress: &dyn Fn(u64) -> bool,

@@ -13,7 +13,7 @@ use crate::etcd::database::read::MemberDirectory;
 use crate::net::TlsClient;
 use crate::rpc::peer::takeover::ReportExchange;
 use crate::types::etcd_records::{address_of, is_plain};
-use crate::types::takeover::{Elector, Invitation, Report, Step};
+use crate::types::takeover::{ElectionStep, Elector, Invitation, Report};
 
 /// The polling interval while the changeover may be near, and the interval at other times.
 const PAUSE: Duration = Duration::from_millis(40);
@@ -98,7 +98,7 @@ fn cluster_of(report: &Report) -> Option<u64> {
 }
 
 fn is_waiting(report: &Report) -> bool {
-    matches!(report, Report::Electing(_, it) if it.step == Step::Waiting)
+    matches!(report, Report::Electing(_, it) if it.step == ElectionStep::Waiting)
 }
 
 /// Returns the other members. A member that has not received the log knows them only from its

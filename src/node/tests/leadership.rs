@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::reads::{WAIT_MAX, config, start};
+use super::reads::{config, start};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::wait::WAIT_MAX;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() {

@@ -2,8 +2,8 @@
 
 mod draining;
 mod leadership;
+mod non_members;
 mod preseeding;
 mod reads;
-mod strangers;
 mod supervision;
 mod versions;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::actors::{Preseed, PreseedEvent, PreseedTarget};
 use crate::auth::ClusterKey;
@@ -24,9 +24,7 @@ use crate::storage::layout::meta::{LAYOUT_VERSION, META_KEY, StateMeta, encode_m
 use crate::storage::snapshot::format::{PREFIX_BYTES, encode_prefix};
 use crate::storage::snapshot::{SnapshotFile, SnapshotHeader, SnapshotWriter};
 use crate::types::{ClusterId, LogId, NodeId, Operation, PutRequest, Vote};
-
-/// A timeout far above what any wait here takes.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::wait::{WAIT_MAX, eventually};
 
 pub(super) async fn leader(directory: &std::path::Path) -> Node {
     let node = Node::start(NodeConfig::for_test(directory)).await.expect("the node starts");
@@ -109,15 +107,6 @@ async fn preseed(leader: &Node, to: &Node, join_id: u64) -> LogId {
     }
 }
 
-pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let held = async {
-        while !holds() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(WAIT_MAX, held).await.unwrap_or_else(|_| panic!("{what} did not come true"));
-}
-
 pub(super) fn counted(node: &Node, metric: &str) -> u64 {
     let text = node.metrics().render();
     let line = text.lines().find_map(|line| line.strip_prefix(metric));
@@ -159,7 +148,7 @@ async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     fill(&leader, 10, 10).await;
     let revision = leader.handles().raft.status().revision;
     for node in &joiners {
-        until("the tail", || node.handles().raft.status().revision == revision).await;
+        eventually("the tail", async || node.handles().raft.status().revision == revision).await;
         assert_eq!(counted(node, INSTALLED), 1, "no snapshot but the first");
     }
     for node in joiners {
@@ -228,10 +217,12 @@ async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index(
             raft.add_unseeded_learner(to.node_id, to.peer_addr).await;
             fill(&leader, 3, 10).await;
             let revision = raft.status().revision;
-            until("the learner has all", || learner.handles().raft.status().revision == revision)
-                .await;
+            eventually("the learner has all", async || {
+                learner.handles().raft.status().revision == revision
+            })
+            .await;
             // A state is visible before its installation is counted.
-            until("it needed a snapshot", || counted(&learner, INSTALLED) > 0).await;
+            eventually("it needed a snapshot", async || counted(&learner, INSTALLED) > 0).await;
             assert_eq!(counted(&learner, INSTALLED), 1);
             learners.push(learner);
             if purged > carry + 1 {
@@ -451,7 +442,7 @@ async fn a_copy_of_a_stopped_member_becomes_a_new_one_that_lacks_only_the_tail()
     let to = target(&node);
     leader.handles().raft.add_unseeded_learner(to.node_id, to.peer_addr).await;
     let revision = leader.handles().raft.status().revision;
-    until("the tail", || node.handles().raft.status().revision == revision).await;
+    eventually("the tail", async || node.handles().raft.status().revision == revision).await;
     assert_eq!(counted(&node, INSTALLED), 0, "the log was enough");
     node.shutdown().await;
     leader.shutdown().await;

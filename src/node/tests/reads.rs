@@ -10,9 +10,7 @@ use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::PeerRefusal;
 use crate::types::Distrust;
-
-/// A timeout far above what any wait here takes.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::wait::WAIT_MAX;
 
 pub(super) async fn start(config: NodeConfig) -> Node {
     let node = Box::pin(Node::start(config)).await.expect("the node starts");

@@ -12,9 +12,7 @@ use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::{ForwardedWrite, PeerRefusal, VoteRequest};
 use crate::types::{Distrust, Operation, OperationResponse, PutRequest, Vote};
-
-/// A timeout far above what any wait here takes.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+use crate::wait::WAIT_MAX;
 
 async fn start(directory: &std::path::Path) -> Node {
     let node = Node::start(NodeConfig::for_test(directory)).await.expect("the node starts");

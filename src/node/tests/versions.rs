@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
@@ -15,9 +15,8 @@ use crate::types::command_format::{
     COMMAND_FORMAT_2, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
 };
 use crate::types::{ClusterRequest, Operation, PutRequest, StoreId};
+use crate::wait::{WAIT_MAX, eventually};
 
-/// A timeout far above what any wait here takes.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The format of the release after this one.
 const NEXT: u8 = COMMAND_FORMAT_VERSION + 1;
 
@@ -80,7 +79,7 @@ async fn a_new_format_is_written_only_once_every_member_reads_it() {
     // The new format is not written before the upgrade is finished, so each member can still roll
     // back.
     let finish = || leader.execute(ClusterRequest::FinishUpgrade, soon());
-    until("all read it", || {
+    eventually("all read it", async || {
         let formats = &members.node_registry().formats;
         formats.len() == 3 && formats.values().all(|reads| *reads == NEXT)
     })
@@ -113,7 +112,7 @@ async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
             let node = start(config).await;
             let members = node.handles().members.clone();
             // A node publishes its addresses last.
-            until("published", || members.list()[0].client_addr == address).await;
+            eventually("published", async || members.list()[0].client_addr == address).await;
             assert_eq!(members.node_registry().written_format(), first);
             // The shutdown waits for every handle.
             drop(members);
@@ -124,7 +123,7 @@ async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
 
 async fn store_id(node: &Node) -> StoreId {
     let members = &node.handles().members;
-    until("the store has an ID", || members.node_registry().store_id.is_some()).await;
+    eventually("the store has an ID", async || members.node_registry().store_id.is_some()).await;
     members.node_registry().store_id.expect("it was waited for")
 }
 
@@ -133,12 +132,12 @@ async fn a_store_id_comes_with_the_upgrade_and_is_new_after_each_bootstrap_and_r
     let directory = tempfile::tempdir().expect("a directory");
     let parent = directory.path();
     let old = start(config(parent, "old", COMMAND_FORMAT_2)).await;
-    until("format 2", || old.handles().raft.written_format() == COMMAND_FORMAT_2).await;
+    eventually("format 2", async || old.handles().raft.written_format() == COMMAND_FORMAT_2).await;
     old.shutdown().await;
     let upgraded = config(parent, "old", COMMAND_FORMAT_VERSION);
     let node = start(upgraded.clone()).await;
     let registry = || node.handles().members.node_registry();
-    until("published", || registry().format_of(1) == COMMAND_FORMAT_VERSION).await;
+    eventually("published", async || registry().format_of(1) == COMMAND_FORMAT_VERSION).await;
     assert_eq!(registry().store_id, None);
     let finish = node.handles().membership.execute(ClusterRequest::FinishUpgrade, soon());
     finish.await.expect("finished");
@@ -173,13 +172,4 @@ async fn a_store_id_comes_with_the_upgrade_and_is_new_after_each_bootstrap_and_r
 
 fn soon() -> Instant {
     Instant::now() + WAIT_MAX
-}
-
-async fn until(what: &str, done: impl Fn() -> bool) {
-    let waited = timeout(WAIT_MAX, async {
-        while !done() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    });
-    waited.await.unwrap_or_else(|_| panic!("gave up waiting: {what}"));
 }

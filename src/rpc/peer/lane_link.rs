@@ -161,7 +161,7 @@ impl LaneLink {
             }
             Err(reason) => {
                 if last != Some(reason) {
-                    tracing::warn!(peer, address, lane, %reason, "the peer is not reached");
+                    tracing::warn!(peer, address, lane, %reason, "peer is unreachable");
                 }
                 let not_before = Instant::now() + backoff.after_failure(entropy::draw());
                 State::Disconnected { backoff, not_before, reason: Some(reason.clone()) }

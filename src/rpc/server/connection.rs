@@ -223,7 +223,7 @@ impl<S: Service> Connection<S> {
                 let message = ResponseOf::<S>::refusal(number, refused.into());
                 let outcome = outcome::<S>(&message);
                 let requests = request.message.requests();
-                self.observer.answered(method.name, outcome, requests, Duration::ZERO);
+                self.observer.completed(method.name, outcome, requests, Duration::ZERO);
                 let (id, message) = (request.id, Some(message));
                 self.waiting.push_back(Finished { id, reads: 0, message, bytes: 0, permit: None });
             }
@@ -304,8 +304,8 @@ async fn handle<S: Service>(
     let outcome = message.as_ref().map_or("cancelled", outcome::<S>);
     let took = started.elapsed();
     let refusals = message.iter().flatten().flat_map(ServiceResponse::refusals);
-    let refused = refusals.map(|refusal| observer.answered(method.name, refusal, 1, took)).count();
-    observer.answered(method.name, outcome, requests.saturating_sub(refused), took);
+    let refused = refusals.map(|refusal| observer.completed(method.name, refusal, 1, took)).count();
+    observer.completed(method.name, outcome, requests.saturating_sub(refused), took);
     let bytes = message.iter().flatten().map(ServiceResponse::bytes).sum();
     permit.correct(bytes);
     let reads = if method.effect == Effect::Reads { requests } else { 0 };

@@ -13,7 +13,7 @@ use super::connection::{self, ConnectionParts};
 use super::limits::ListenerLimits;
 use super::service::{Acceptor, Service};
 use crate::net::listener::{
-    Connection, ConnectionLimits, Place, PlainConnection, Protocol, SetupError,
+    Connection, ConnectionLimits, ConnectionSlot, PlainConnection, Protocol, SetupError,
 };
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::rpc::transport::{
@@ -95,7 +95,7 @@ struct AcceptorPolicy<'a, A> {
     acceptor: &'a A,
     remote: SocketAddr,
     certificate: Option<&'a [u8]>,
-    place: &'a Place,
+    slot: &'a ConnectionSlot,
 }
 
 impl<A: Acceptor> HandshakePolicy for AcceptorPolicy<'_, A> {
@@ -110,7 +110,7 @@ impl<A: Acceptor> HandshakePolicy for AcceptorPolicy<'_, A> {
             (None, Some(user)) => user.principal.0.clone(),
             (None, None) => self.remote.ip().to_string(),
         };
-        self.place.admit(&holder).map_err(|taken| Refusal::Full { held: taken.held as u64 })
+        self.slot.admit(&holder).map_err(|taken| Refusal::Full { held: taken.held as u64 })
     }
 }
 
@@ -136,9 +136,9 @@ impl<A: Acceptor> RpcProtocol<A> {
     }
 
     pub(super) async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {
-        let Connection { stream, remote, place, set_up_by, mut stop } = connection;
+        let Connection { stream, remote, slot, setup_deadline, mut stop } = connection;
         let outcome = tokio::select! {
-            outcome = self.handshake(stream, greeting, remote, &place, set_up_by) => outcome,
+            outcome = self.handshake(stream, greeting, remote, &slot, setup_deadline) => outcome,
             () = stop.requested() => return,
         };
         let Established { stream, service, limits, authenticator, key, share } = match outcome {
@@ -175,15 +175,14 @@ impl<A: Acceptor> RpcProtocol<A> {
         mut stream: Stream,
         greeting: Option<Greeting>,
         remote: SocketAddr,
-        place: &Place,
+        slot: &ConnectionSlot,
         deadline: Instant,
     ) -> Result<Established<A::Service>, AcceptError> {
         let acceptor = &self.acceptor;
         let node_info = NodeInfo { identity: acceptor.identity(), time_ms: acceptor.time_ms() };
         let left = deadline.saturating_duration_since(Instant::now());
         let certificate = stream.peer_certificate().map(<[u8]>::to_vec);
-        let policy =
-            AcceptorPolicy { acceptor, remote, certificate: certificate.as_deref(), place };
+        let policy = AcceptorPolicy { acceptor, remote, certificate: certificate.as_deref(), slot };
         let accepted =
             accept_greeted(&mut stream, greeting, node_info, acceptor.guard(), left, policy)
                 .await?;

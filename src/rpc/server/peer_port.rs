@@ -53,11 +53,11 @@ impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
 
     async fn serve(&self, mut connection: Connection) {
         let Some(shared) = &self.shared else { return self.peers.serve(connection).await };
-        let Connection { stream, remote, set_up_by, .. } = &mut connection;
-        let read = match timeout_at(*set_up_by, stream.read_u8()).await {
+        let Connection { stream, remote, setup_deadline, .. } = &mut connection;
+        let read = match timeout_at(*setup_deadline, stream.read_u8()).await {
             Ok(Ok(first @ b'A'..=b'Z')) => return (shared.http)(first, connection).await,
             Ok(Ok(first)) if first == key_exchange::REQUEST[0] => {
-                match timeout_at(*set_up_by, shared.key.serve(stream, *remote)).await {
+                match timeout_at(*setup_deadline, shared.key.serve(stream, *remote)).await {
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => Ok(Err(error)),
                     Err(elapsed) => Err(elapsed),
@@ -65,14 +65,14 @@ impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
             }
             Ok(Ok(first)) if first == takeover::REQUEST[0] => {
                 let (exchange, report) = &shared.takeover;
-                match timeout_at(*set_up_by, exchange.serve(stream, &report())).await {
+                match timeout_at(*setup_deadline, exchange.serve(stream, &report())).await {
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => Ok(Err(error.into())),
                     Err(elapsed) => Err(elapsed),
                 }
             }
             Ok(Ok(first)) => {
-                timeout_at(*set_up_by, Greeting::read(&mut [first].chain(stream))).await
+                timeout_at(*setup_deadline, Greeting::read(&mut [first].chain(stream))).await
             }
             Ok(Err(error)) => Ok(Err(error.into())),
             Err(elapsed) => Err(elapsed),

@@ -33,7 +33,7 @@ struct Connected {
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        self.calls.hung_up(self.caller.node_id);
+        self.calls.disconnected(self.caller.node_id);
     }
 }
 

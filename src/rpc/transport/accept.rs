@@ -208,7 +208,7 @@ fn check_hello_of<'a>(
         let (asked, actual) = (cluster_name.clone(), guard.cluster_name.clone());
         return Err(Refusal::WrongClusterName { asked, actual });
     }
-    if !guard.keys.can_tell(&access_key_id) {
+    if !guard.keys.knows_keys(&access_key_id) {
         return Err(Refusal::NotReady);
     }
     Ok((hello, Some((guard, access_key_id))))

@@ -88,7 +88,7 @@ pub trait SessionKeys: Send + Sync + 'static {
     /// Returns whether the node already knows which keys are active. A node that is joining, or
     /// whose cluster is being bootstrapped, knows no user yet. It must not report a caller's key as
     /// invalid for that reason.
-    fn can_tell(&self, _access_key_id: &str) -> bool {
+    fn knows_keys(&self, _access_key_id: &str) -> bool {
         true
     }
 }

@@ -62,9 +62,7 @@ pub enum Refusal {
     #[error("the node did not understand the handshake")]
     Malformed,
     /// The hello is unsigned, but the node requires authentication.
-    #[error(
-        "the node wants signed requests and none were offered; give credentials (--credentials FILE)"
-    )]
+    #[error("the node requires signed requests; specify credentials (--credentials FILE)")]
     SignatureRequired,
     /// The hello is signed, but the node checks no signatures.
     #[error(
@@ -94,8 +92,8 @@ pub enum Refusal {
     },
     /// The port requires TLS.
     #[error(
-        "the node wants TLS; give --tls-ca FILE, the certificate of its CA (a node: the sections \
-         [tls.client] and [tls.peer] of the configuration)"
+        "the node requires TLS; specify its CA certificate with --tls-ca FILE (for a node, \
+         configure [tls.client] and [tls.peer])"
     )]
     TlsRequired,
     /// The node knows no user yet.
@@ -127,7 +125,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Returns whether the refusal is transient, so that the same hello may be accepted later.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Full { .. } | Self::NotReady => true,
             Self::WrongCluster { .. }

@@ -63,7 +63,7 @@ impl std::fmt::Display for Chain {
 
 /// Where the chain of a log is broken.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum ChainError {
     /// A line is truncated, or is not an audit record.
     #[error("{}, line {line}: not a complete audit log line", file.display())]
     InvalidLine {
@@ -94,18 +94,22 @@ pub enum Broken {
 
 /// Verifies the chain across consecutive files, starting with the oldest.
 #[derive(Debug, Default)]
-pub struct Follower {
+pub struct ChainVerifier {
     last: Option<Chain>,
     lines: u64,
     unchained: u64,
 }
 
-impl Follower {
+impl ChainVerifier {
     /// Checks every line of `file`, whose contents are `input`, in bounded memory.
     ///
     /// # Errors
     /// The outer error is an I/O error. The inner one identifies the first corrupt line.
-    pub fn read(&mut self, file: &Path, mut input: impl BufRead) -> io::Result<Result<(), Broken>> {
+    pub fn read(
+        &mut self,
+        file: &Path,
+        mut input: impl BufRead,
+    ) -> io::Result<Result<(), ChainError>> {
         let mut bytes = Vec::new();
         for line in 1.. {
             bytes.clear();
@@ -114,10 +118,10 @@ impl Follower {
                     Ok(0) => break,
                     Ok(_) => match str::from_utf8(&bytes) {
                         Ok(text) => self.check(file, line, text.lines().next().unwrap_or_default()),
-                        Err(_) => Err(Broken::InvalidLine { file: file.to_owned(), line }),
+                        Err(_) => Err(ChainError::InvalidLine { file: file.to_owned(), line }),
                     },
                     Err(error) if is_too_long(&error) => {
-                        Err(Broken::TooLong { file: file.to_owned(), line })
+                        Err(ChainError::TooLong { file: file.to_owned(), line })
                     }
                     Err(error) => return Err(error),
                 };
@@ -132,8 +136,8 @@ impl Follower {
     /// not available.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub fn check(&mut self, file: &Path, number: u64, line: &str) -> Result<(), Broken> {
+    /// [`ChainError`].
+    pub fn check(&mut self, file: &Path, number: u64, line: &str) -> Result<(), ChainError> {
         let (file, line_number) = (file.to_owned(), number);
         let Some((covered, chain)) = Chain::split(line) else {
             let is_record = line.starts_with("{\"time\":") && line.ends_with('}');
@@ -142,10 +146,10 @@ impl Follower {
                 (self.last, self.unchained) = (Some(Chain::default()), self.unchained + 1);
                 return Ok(());
             }
-            return Err(Broken::InvalidLine { file, line: line_number });
+            return Err(ChainError::InvalidLine { file, line: line_number });
         };
         if self.last.is_some_and(|last| last.after(covered) != chain) {
-            return Err(Broken::HashMismatch { file, line: line_number });
+            return Err(ChainError::HashMismatch { file, line: line_number });
         }
         (self.last, self.lines) = (Some(chain), self.lines + 1);
         Ok(())
@@ -176,8 +180,8 @@ mod tests {
         out.lines().map(str::to_owned).collect()
     }
 
-    fn verify(lines: &[String]) -> Result<u64, Broken> {
-        let mut verifier = Follower::default();
+    fn verify(lines: &[String]) -> Result<u64, ChainError> {
+        let mut verifier = ChainVerifier::default();
         verifier.read(Path::new("log"), lines.join("\n").as_bytes()).unwrap()?;
         Ok(verifier.end().0)
     }
@@ -187,7 +191,7 @@ mod tests {
         let long = format!("{{\"a\":\"{}\"", "x".repeat(9 << 20));
         assert_eq!(verify(&log(&[&long, &long])), Ok(2));
         let lines = log(&["{\"a\":1", &long.repeat(2)]);
-        assert_eq!(verify(&lines), Err(Broken::TooLong { file: "log".into(), line: 2 }));
+        assert_eq!(verify(&lines), Err(ChainError::TooLong { file: "log".into(), line: 2 }));
     }
 
     #[test]
@@ -197,10 +201,10 @@ mod tests {
         assert_eq!(whole[0].len(), expected.len() + 56);
         assert_eq!(verify(&whole), Ok(3));
         assert_eq!(verify(&whole[1..]), Ok(2), "older lines may be gone");
-        let broken = |line| Err(Broken::HashMismatch { file: "log".into(), line });
+        let broken = |line| Err(ChainError::HashMismatch { file: "log".into(), line });
         assert_eq!(verify(&[whole[0].clone(), whole[2].clone()]), broken(2));
         assert_eq!(verify(&[whole[0].clone(), whole[1].replace('2', "4")]), broken(2));
         let cut = whole[1][..whole[1].len() - 1].to_owned();
-        assert_eq!(verify(&[cut]), Err(Broken::InvalidLine { file: "log".into(), line: 1 }));
+        assert_eq!(verify(&[cut]), Err(ChainError::InvalidLine { file: "log".into(), line: 1 }));
     }
 }

@@ -84,12 +84,12 @@ impl Sink for ChainedFile {
 mod tests {
     use std::path::Path;
 
-    use super::super::chain::Follower;
+    use super::super::chain::ChainVerifier;
     use super::super::tests::record;
     use super::*;
 
     fn verify(path: &Path) -> u64 {
-        let mut verifier = Follower::default();
+        let mut verifier = ChainVerifier::default();
         for file in [path.with_extension("log.1"), path.to_owned()] {
             let text = std::fs::read_to_string(&file).unwrap_or_default();
             for (number, line) in (1..).zip(text.lines()) {

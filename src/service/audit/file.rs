@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::socket::AuditSocket;
 use crate::config::AuditConfig;
-use crate::storage::directory::is_made;
+use crate::storage::directory::is_initialized;
 
 /// Only the owner can read the audit log.
 const MODE: u32 = 0o600;
@@ -33,7 +33,7 @@ impl AuditFile {
     pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
         let file = open(&path)?;
         let socket = config.socket.clone().map(AuditSocket::new);
-        let data_dir = path.parent().filter(|it| is_made(it)).map(Path::to_owned);
+        let data_dir = path.parent().filter(|it| is_initialized(it)).map(Path::to_owned);
         Ok(Self { path, bytes_max: config.file_bytes_max, file, socket, data_dir })
     }
 
@@ -76,7 +76,7 @@ impl AuditFile {
         let is_in_place = at_path
             .is_ok_and(|at_path| (at_path.dev(), at_path.ino()) == (opened.dev(), opened.ino()));
         if !is_in_place {
-            if self.data_dir.as_deref().is_some_and(|it| !is_made(it)) {
+            if self.data_dir.as_deref().is_some_and(|it| !is_initialized(it)) {
                 return Err(io::Error::other("the data directory was emptied"));
             }
             self.file = open(&self.path)?;

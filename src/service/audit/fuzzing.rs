@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use super::chain::{Chain, Follower};
+use super::chain::{Chain, ChainVerifier};
 use super::file::AuditFile;
 use super::tail::{self, AuditQuery};
 use crate::config::AuditConfig;
 
 /// Reads bytes as `audit verify`, the console and a starting node do. `path` is overwritten.
 pub fn audit_log(bytes: &[u8], path: &Path) {
-    if let Err(broken) = Follower::default().read(path, bytes).expect("memory is readable") {
+    if let Err(broken) = ChainVerifier::default().read(path, bytes).expect("memory is readable") {
         assert!(!broken.to_string().contains('\n'));
     }
     std::fs::write(path, bytes).expect("a writable file");

@@ -210,7 +210,7 @@ impl Watcher {
     /// Makes the waiting call return at once, with the progress of the watches.
     pub fn report(&self) {
         self.report_requested.store(true, Ordering::Relaxed);
-        self.ready.came.notify_one();
+        self.ready.notify.notify_one();
     }
 
     fn check(&self, watches: &Watches, create: &CreateWatch) -> Result<(), WatchEnd> {
@@ -254,7 +254,7 @@ impl Watcher {
             if let Some(whole) = &mut watches.whole {
                 whole.forget(watch);
             }
-            self.ready.forget_ended(watches.by_id.len(), |ready| watches.is_active(ready));
+            self.ready.forget_closed(watches.by_id.len(), |ready| watches.is_active(ready));
         }
         watch.is_some()
     }
@@ -307,7 +307,7 @@ impl Watcher {
                 return Ok(WatchResponse { updates, progress_revision });
             }
             tokio::select! {
-                () = self.ready.came.notified() => {}
+                () = self.ready.notify.notified() => {}
                 Ok(()) = auth_views.changed() => auth_views.mark_changed(),
                 () = &mut key_expired, if !has_expired => {
                     has_expired = true;
@@ -383,7 +383,7 @@ impl Watcher {
         }
         if !self.ready.is_empty() {
             // The turn may have ended without an update.
-            self.ready.came.notify_one();
+            self.ready.notify.notify_one();
         }
         watches.is_broken = false;
         Ok(updates)

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::Watcher;
 use super::events::{ResponseSpace, WatchStep, select_events, select_from_history};
 use crate::actors::RaftHandle;
-use crate::actors::watch::{Trouble, Watch};
+use crate::actors::watch::{StreamFault, Watch};
 use crate::machine::{self, StateView as _};
 use crate::runtime::blocking;
 use crate::storage::state::View;
@@ -71,7 +71,7 @@ impl Watcher {
             return Ok(WatchStep::Nothing);
         }
         let permit = self.backend().long_reads.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| Trouble::Stopping)?;
+        let permit = permit.map_err(|_| StreamFault::Stopping)?;
         let watch = Arc::clone(watch);
         let read = blocking(move || {
             let _permit = permit;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::storage::StorageError;
 use crate::storage::budget::margin;
-use crate::storage::environment::disk_room;
+use crate::storage::environment::disk_space;
 use crate::storage::layout::version::REVISION_BYTES;
 
 /// Revisions in one run: 12 MiB.
@@ -43,7 +43,7 @@ impl Revisions {
             return Ok(());
         }
         // Keep the margin free, because a node on the same disk stops when it is full.
-        let disk = disk_room(&self.directory)?;
+        let disk = disk_space(&self.directory)?;
         let has_space = disk.free_bytes >= self.run_bytes() + margin(disk.total_bytes);
         let spilled = if has_space { self.spill() } else { Err(io::ErrorKind::StorageFull.into()) };
         spilled.map_err(|source| self.failed(source))

@@ -96,7 +96,7 @@ pub(in crate::storage) fn claim(
         None => return Err(StorageError::Missing { path }),
     };
     if !claims.merge(known) {
-        return Err(StorageError::PutBack { path });
+        return Err(StorageError::OutdatedFile { path });
     }
     let nonce = nonce.max(1);
     let claim = claims.start(nonce);
@@ -161,7 +161,7 @@ mod tests {
         claim(directory.path(), None, 61).unwrap();
         for (counter, nonce) in [(5, 51), (6, 70)] {
             let refused = claim(directory.path(), Some(Claim { counter, nonce }), 62).unwrap_err();
-            assert!(matches!(refused, StorageError::PutBack { .. }), "{refused}");
+            assert!(matches!(refused, StorageError::OutdatedFile { .. }), "{refused}");
         }
     }
 

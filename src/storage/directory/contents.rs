@@ -9,7 +9,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use super::etcd_guard;
-use super::format::is_made;
+use super::format::is_initialized;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::TAKEOVER;
@@ -109,27 +109,27 @@ pub(super) fn check_subdirectories(path: &Path) -> Result<(), StorageError> {
 /// Returns whether `path` is a data directory, even one that has lost its `FORMAT`.
 pub fn holds_data(path: &Path) -> bool {
     let is_used = |name| fs::read_dir(path.join(name)).is_ok_and(|mut it| it.next().is_some());
-    is_made(path) || path.join(IDENTITY).exists() && (is_used(LOG) || is_used(STATE))
+    is_initialized(path) || path.join(IDENTITY).exists() && (is_used(LOG) || is_used(STATE))
 }
 
 /// Rejects a new directory that holds foreign files, because its path is probably a mistake.
 ///
 /// # Errors
 /// It holds such files, or a damaged data directory.
-pub fn check_ours(path: &Path) -> Result<(), StorageError> {
+pub fn check_no_foreign_files(path: &Path) -> Result<(), StorageError> {
     check(path, |_| false)
 }
 
-/// Like [`check_ours`], but tolerates files that a node neither writes nor removes.
+/// Like [`check_no_foreign_files`], but tolerates files that a node neither writes nor removes.
 ///
 /// # Errors
-/// As for [`check_ours`].
+/// As for [`check_no_foreign_files`].
 pub fn check_usable(path: &Path) -> Result<(), StorageError> {
     check(path, |name| name != ETCD_MEMBER && !REMOVED.contains(&name))
 }
 
 fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError> {
-    if is_made(path) {
+    if is_initialized(path) {
         return Ok(());
     }
     if holds_data(path) {
@@ -198,7 +198,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let wal = directory.path().join("member/wal");
         fs::create_dir_all(&wal).unwrap();
-        assert!(matches!(check_ours(directory.path()), Err(StorageError::ForeignDirectory { .. })));
+        assert!(matches!(
+            check_no_foreign_files(directory.path()),
+            Err(StorageError::ForeignDirectory { .. })
+        ));
         remove_contents(directory.path()).unwrap();
         assert!(wal.is_dir());
     }

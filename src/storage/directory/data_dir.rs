@@ -62,15 +62,15 @@ impl DataDir {
         new: impl FnOnce() -> Identity,
     ) -> Result<(Self, bool), StorageError> {
         contents::create_directories(path)?;
-        contents::check_ours(&absolute(path)?)?;
-        Self::create_among_others(path, new)
+        contents::check_no_foreign_files(&absolute(path)?)?;
+        Self::create_allowing_foreign_files(path, new)
     }
 
     /// Like [`create_or_open`](Self::create_or_open), in a directory that may hold unrelated files.
     ///
     /// # Errors
     /// As for [`create_or_open`](Self::create_or_open).
-    pub fn create_among_others(
+    pub fn create_allowing_foreign_files(
         path: &Path,
         new: impl FnOnce() -> Identity,
     ) -> Result<(Self, bool), StorageError> {
@@ -118,8 +118,8 @@ impl DataDir {
     /// As for [`create_or_open`](Self::create_or_open), or there is no data directory at `path`.
     pub fn open_existing(path: &Path) -> Result<Self, StorageError> {
         let path = absolute(path)?;
-        contents::check_ours(&path)?;
-        if !format::is_made(&path) {
+        contents::check_no_foreign_files(&path)?;
+        if !format::is_initialized(&path) {
             return Err(StorageError::Missing { path: path.join(FORMAT) });
         }
         let lock = lock(&path)?;
@@ -175,7 +175,7 @@ impl DataDir {
     }
 
     /// Records that this start's claim was accepted. Durable on return. Blocks.
-    pub fn claim_taken(&self, claim: Claim) -> Result<(), StorageError> {
+    pub fn claim_accepted(&self, claim: Claim) -> Result<(), StorageError> {
         claim::accepted(&self.open.path, claim)
     }
 

@@ -21,11 +21,11 @@ const PREFIX: &str = "chainfire data format ";
 ///
 /// A running node checks this before it recreates a file. `kubeadm reset` empties the directory
 /// without waiting for the node to exit, and `kubeadm join` needs it to stay empty.
-pub fn is_made(path: &Path) -> bool {
+pub fn is_initialized(path: &Path) -> bool {
     path.join(FORMAT).exists()
 }
 
-/// Like [`is_made`], but also checks that this release can read the directory's format.
+/// Like [`is_initialized`], but also checks that this release can read the directory's format.
 ///
 /// # Errors
 /// A newer release wrote it, or the file is corrupt.

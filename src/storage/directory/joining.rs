@@ -90,8 +90,8 @@ impl Joining {
     }
 
     /// Returns whether `data_dir` is fully created, and so has an identity.
-    pub fn is_made(data_dir: &Path) -> bool {
-        format::is_made(data_dir)
+    pub fn is_initialized(data_dir: &Path) -> bool {
+        format::is_initialized(data_dir)
     }
 }
 
@@ -129,9 +129,9 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
         joining().write(&path).unwrap();
-        assert!(!Joining::is_made(&path));
+        assert!(!Joining::is_initialized(&path));
         let (directory, fresh) = DataDir::create_or_open(&path, identity).unwrap();
-        assert!(fresh && Joining::is_made(&path));
+        assert!(fresh && Joining::is_initialized(&path));
         drop(directory);
         joining().discard(&path).unwrap();
         assert_eq!(fs::read_dir(&path).unwrap().count(), 0, "nothing is left");

@@ -25,8 +25,10 @@ pub mod takeover;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;
-pub use contents::{check_empty, check_ours, check_usable, create_directories, holds_data};
+pub use contents::{
+    check_empty, check_no_foreign_files, check_usable, create_directories, holds_data,
+};
 pub use data_dir::DataDir;
-pub use format::is_made;
+pub use format::is_initialized;
 pub use identity::Identity;
 pub use joining::Joining;

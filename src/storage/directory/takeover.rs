@@ -20,11 +20,11 @@ use super::contents::{
     REMOVED, SUBDIRECTORIES, create_directories, create_subdirectories, holds_data,
 };
 use super::data_dir::{Lock, finish, lock};
-use super::{DataDir, Identity, etcd_guard, is_made};
+use super::{DataDir, Identity, etcd_guard, is_initialized};
 use crate::failpoint::crash_point;
 use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, TAKEOVER};
 use crate::storage::{StorageError, durable_file, envelope};
-use crate::types::takeover::Step;
+use crate::types::takeover::ElectionStep;
 
 const VERSION: u8 = 1;
 const STAGING: &str = "takeover.tmp";
@@ -56,20 +56,20 @@ pub fn progress(data_dir: &Path) -> Option<String> {
 impl Takeover {
     /// Begins or resumes a takeover, and returns the step that was reached. Returns `None` if there
     /// is nothing to take over.
-    pub fn open(data_dir: &Path) -> Result<Option<(Self, Step)>, StorageError> {
+    pub fn open(data_dir: &Path) -> Result<Option<(Self, ElectionStep)>, StorageError> {
         let step = match read_step(data_dir)? {
             _ if has_etcd_data(data_dir) && !holds_data(data_dir) => {
-                check_names(data_dir).map(|()| Step::Waiting)?
+                check_names(data_dir).map(|()| ElectionStep::Waiting)?
             }
-            None | Some(Step::Finished) => return Ok(None),
+            None | Some(ElectionStep::Finished) => return Ok(None),
             Some(step) => step,
         };
         create_directories(&data_dir.join(STAGING))?;
         let takeover =
             Self { data_dir: data_dir.to_owned(), _lock: lock(&data_dir.join(STAGING))? };
         remove_directory(&takeover.staging())?;
-        if is_made(data_dir) {
-            return takeover.advance(Step::Finished).map(|()| None);
+        if is_initialized(data_dir) {
+            return takeover.advance(ElectionStep::Finished).map(|()| None);
         }
         Ok(Some((takeover, step)))
     }
@@ -90,7 +90,7 @@ impl Takeover {
     }
 
     /// Records a step, and fences etcd's files.
-    pub fn advance(&self, step: Step) -> Result<(), StorageError> {
+    pub fn advance(&self, step: ElectionStep) -> Result<(), StorageError> {
         durable_file::replace(&self.data_dir.join(TAKEOVER), &envelope::seal(VERSION, &step))?;
         crash_point("takeover.recorded");
         let (member, fenced) = (self.data_dir.join(ETCD_MEMBER), self.data_dir.join(ETCD_FENCED));
@@ -119,7 +119,7 @@ impl Takeover {
         fill: impl FnOnce(&Path) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         if has_etcd_data(&self.data_dir) {
-            self.advance(Step::Waiting)?;
+            self.advance(ElectionStep::Waiting)?;
         }
         SUBDIRECTORIES.iter().try_for_each(|name| remove_directory(&self.data_dir.join(name)))?;
         create_subdirectories(&self.data_dir)?;
@@ -128,7 +128,7 @@ impl Takeover {
         crash_point("takeover.filled");
         finish(&self.data_dir, identity)?;
         crash_point("takeover.created");
-        self.advance(Step::Finished)
+        self.advance(ElectionStep::Finished)
     }
 }
 
@@ -140,11 +140,11 @@ impl Drop for Takeover {
     }
 }
 
-fn read_step(data_dir: &Path) -> Result<Option<Step>, StorageError> {
+fn read_step(data_dir: &Path) -> Result<Option<ElectionStep>, StorageError> {
     let path = data_dir.join(TAKEOVER);
     let Some(bytes) = durable_file::read(&path)? else { return Ok(None) };
     match envelope::unseal(VERSION, &bytes) {
-        Err(_) if is_made(data_dir) => Ok(Some(Step::Finished)),
+        Err(_) if is_initialized(data_dir) => Ok(Some(ElectionStep::Finished)),
         step => step
             .map(Some)
             .map_err(|error| StorageError::envelope("the record of the takeover", &path, &error)),
@@ -160,7 +160,7 @@ pub fn check_names(data_dir: &Path) -> Result<(), StorageError> {
     Err(StorageError::io(
         "take over",
         data_dir,
-        io::Error::other(format!("{name} is in the way; move it elsewhere")),
+        io::Error::other(format!("{name} already exists; move it elsewhere")),
     ))
 }
 

@@ -26,8 +26,9 @@ const REPLACE: &str = "keep this directory, which may hold the only copy; unless
 pub enum StorageError {
     /// The directory is a copy that may mix pages of different transactions.
     #[error(
-        "{} was copied while its node ran, or its node did not stop in order; start the node and \
-         stop it with SIGTERM, copy its directory then, or use 'chainfire snapshot save'",
+        "{} was copied while its node was running, or its node did not shut down cleanly; start \
+         the node, stop it with SIGTERM and copy its directory again, or use \
+         'chainfire snapshot save'",
         path.display()
     )]
     NotStopped {
@@ -82,11 +83,11 @@ pub enum StorageError {
     },
     /// A part of the directory was replaced with an older copy.
     #[error(
-        "{} is older than the state beside it: the data directory is made of parts of different age; \
-         put back the whole of the one that ran last, or {REPLACE}",
+        "{} is older than the state: the data directory mixes files from different times; \
+         restore the complete directory that was used last, or {REPLACE}",
         path.display()
     )]
-    PutBack {
+    OutdatedFile {
         /// The file that is older.
         path: PathBuf,
     },
@@ -151,11 +152,11 @@ pub enum StorageError {
     /// The leader's log conflicts with entries that this node has applied. One of the two nodes has
     /// corrupt or outdated data.
     #[error(
-        "the leader's log wants entries from {first} on cut off, and those up to {applied} are \
-         applied; a data directory of this cluster was put back older, or damaged: compare the \
-         members' revisions, and on the one that is wrong, {REPLACE}"
+        "the leader's log would truncate the entries from {first} on, but those up to {applied} \
+         are applied; a data directory of this cluster is corrupt or was restored from an older \
+         copy: compare the members' revisions, and on the one that is wrong, {REPLACE}"
     )]
-    CutBelowApplied {
+    TruncatesApplied {
         /// The first entry that was to be truncated.
         first: u64,
         /// The last entry applied.
@@ -201,7 +202,7 @@ pub enum StorageError {
     },
     /// The environment has reached its map size.
     #[error(
-        "the database in {} reached its {map_bytes} bytes; raise its map size and restart the node, no acknowledged write is lost",
+        "the database in {} reached its limit of {map_bytes} bytes; raise its map size and restart the node, no acknowledged write is lost",
         path.display()
     )]
     MapFull {
@@ -414,7 +415,7 @@ mod tests {
         let error = StorageError::database("write to", Path::new("/d/log"), 4096, source);
         assert_eq!(
             error.to_string(),
-            "the database in /d/log reached its 4096 bytes; raise its map size and restart the \
+            "the database in /d/log reached its limit of 4096 bytes; raise its map size and restart the \
              node, no acknowledged write is lost"
         );
     }

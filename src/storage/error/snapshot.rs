@@ -53,7 +53,7 @@ pub enum SnapshotError {
     #[error("its digest does not match its contents; fetch it again")]
     DigestMismatch,
     /// There are bytes after the trailer.
-    #[error("it goes on after its end; fetch it again")]
+    #[error("it has trailing bytes; fetch it again")]
     TrailingBytes,
     /// The number of records in a table differs from the header.
     #[error("table {table} has {found} records, its header says {expected}; fetch it again")]

@@ -223,7 +223,7 @@ impl LogCore {
 
     /// Queues a write that clears the record of lost entries, and returns the receiver of the
     /// outcome.
-    pub(super) fn made_good(&self) -> Result<Pending, StorageError> {
+    pub(super) fn clear_loss(&self) -> Result<Pending, StorageError> {
         let mut state = self.lock();
         state.check_open()?;
         state.sequence += 1;
@@ -233,7 +233,7 @@ impl LogCore {
     }
 
     /// Forbids the truncation of entries up to `index` from now on.
-    pub(super) fn is_applied(&self, index: u64) {
+    pub(super) fn mark_applied(&self, index: u64) {
         let mut state = self.lock();
         state.truncatable_from = state.truncatable_from.max(index + 1);
     }
@@ -267,7 +267,7 @@ impl LogCore {
         if first < state.truncatable_from {
             let applied = state.truncatable_from - 1;
             drop(state);
-            let error = StorageError::CutBelowApplied { first, applied };
+            let error = StorageError::TruncatesApplied { first, applied };
             return Err(StorageError::Failed(self.fail(Arc::new(error))));
         }
         if state.last.is_none_or(|last| last.index < first) {

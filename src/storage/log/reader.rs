@@ -49,7 +49,7 @@ impl LogReader {
     /// # Errors
     /// A page or entry is corrupt or missing, which is also reported as fatal, as for any read. Any
     /// other failure is only returned, as a [`StorageError`].
-    pub fn read_through(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
+    pub fn verify_all(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
         match scrub(core, rate_limiter) {
             Ok(is_complete) => Ok(is_complete),
@@ -242,7 +242,7 @@ fn begin_read(
     }
 }
 
-/// See [`LogReader::read_through`].
+/// See [`LogReader::verify_all`].
 fn scrub(core: &LogCore, rate_limiter: &dyn Fn(usize) -> bool) -> Result<bool, StorageError> {
     let disk = core.lock().disk.clone();
     if let Disk::Database(tables) = disk

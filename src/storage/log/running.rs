@@ -30,7 +30,7 @@ pub(super) struct RunningLog {
 }
 
 impl RunningLog {
-    /// See [`LogStore::open_beside`](super::LogStore::open_beside).
+    /// See [`LogStore::open_with_state`](super::LogStore::open_with_state).
     pub(super) fn open(
         directory: &DataDir,
         options: LogOptions,

@@ -33,13 +33,13 @@ impl LogStore {
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
-        Self::open_beside(directory, options, fatal, hooks, &|| None)
+        Self::open_with_state(directory, options, fatal, hooks, &|| None)
     }
 
     /// Like [`open`](Self::open), but corrupt entries do not count as lost if the state has applied
     /// them. `applied` is called only if corruption is found, and returns the last entry that is
     /// durable in the state.
-    pub fn open_beside(
+    pub fn open_with_state(
         directory: &DataDir,
         options: LogOptions,
         fatal: FatalSink,
@@ -72,7 +72,7 @@ impl LogStore {
     }
 
     /// Returns the record of acknowledged entries that were lost. While there is one, the node must
-    /// not vote as if it had them. [`made_good`](Self::made_good) clears it.
+    /// not vote as if it had them. [`clear_loss`](Self::clear_loss) clears it.
     pub fn lost(&self) -> Option<LostRecord> {
         self.running.core.lock().lost
     }
@@ -109,8 +109,8 @@ impl LogStore {
     }
 
     /// Records that the node has received all lost entries again. Durable on return.
-    pub async fn made_good(&self) -> Result<(), Arc<StorageError>> {
-        match self.running.core.made_good().map_err(Arc::new)?.await {
+    pub async fn clear_loss(&self) -> Result<(), Arc<StorageError>> {
+        match self.running.core.clear_loss().map_err(Arc::new)?.await {
             Ok(outcome) => outcome,
             Err(_gone) => Err(Arc::new(StorageError::ThreadPanicked { name: writer::THREAD_NAME })),
         }
@@ -118,8 +118,8 @@ impl LogStore {
 
     /// Records that the state has applied the entries up to `index`, which forbids their
     /// truncation.
-    pub fn is_applied(&self, index: u64) {
-        self.running.core.is_applied(index);
+    pub fn mark_applied(&self, index: u64) {
+        self.running.core.mark_applied(index);
     }
 
     /// Waits until all earlier appends are durable and openraft has been notified. New appends wait

@@ -79,7 +79,8 @@ impl VoteSlots {
                 return Err(StorageError::Missing { path: paths[0].clone() });
             }
             [Err(_), Err(_)] => {
-                let reason = "neither vote.0 nor vote.1 is whole, and the node must not vote twice";
+                let reason =
+                    "neither vote.0 nor vote.1 is intact, and the node must not vote twice";
                 return Err(StorageError::Corrupt {
                     what: "the vote",
                     path: directory.to_owned(),
@@ -251,7 +252,7 @@ mod tests {
         for new in [false, true] {
             let message = VoteSlots::open(directory.path(), new).unwrap_err().to_string();
             assert!(message.starts_with("the vote in "), "{message}");
-            assert!(message.contains("neither vote.0 nor vote.1 is whole"), "{message}");
+            assert!(message.contains("neither vote.0 nor vote.1 is intact"), "{message}");
         }
         for name in FILES {
             fs::remove_file(directory.path().join(name)).unwrap();

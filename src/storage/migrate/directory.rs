@@ -16,7 +16,7 @@ use std::{fs, io};
 use super::{log, state};
 use crate::failpoint::crash_point;
 use crate::storage::directory::data_dir::lock;
-use crate::storage::directory::{Identity, Joining, create_directories, is_made};
+use crate::storage::directory::{Identity, Joining, create_directories, is_initialized};
 use crate::storage::log::VOTE_FILES;
 use crate::storage::names::{DATABASE, DISTRUSTED, IDENTITY, JOINING, LOG, STATE};
 use crate::storage::state::EpochDirectory;
@@ -31,7 +31,7 @@ pub(crate) fn prepare_directory(
     log_map_bytes: u64,
     state_map_bytes: u64,
 ) -> Result<(), StorageError> {
-    if !is_made(path) {
+    if !is_initialized(path) {
         return convert_joining(path);
     }
     let _lock = lock(path)?;

@@ -51,14 +51,14 @@ use super::StorageError;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PageError {
     /// A meta page is invalid.
-    #[error("its meta page {page} is not one of LMDB's")]
+    #[error("its meta page {page} is not an LMDB meta page")]
     Meta {
         /// The page number, 0 or 1.
         page: u64,
     },
     /// The file ends before a page that is in use.
     #[error(
-        "it is cut short: it has {found} bytes, and page {page} of {page_bytes} bytes is in use"
+        "it is truncated: it has {found} bytes, but page {page} of {page_bytes} bytes is in use"
     )]
     Short {
         /// Its length.

@@ -16,7 +16,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use super::DistrustMark;
 use crate::consensus::{RaftLogId, log_id_to_openraft};
 use crate::runtime::blocking;
-use crate::storage::directory::{Joining, is_made};
+use crate::storage::directory::{Joining, is_initialized};
 use crate::storage::log::{LogOptions, LogStore};
 
 use crate::storage::state::remove_leftovers;
@@ -56,7 +56,7 @@ pub async fn discard_if_unused(
     map_bytes: u64,
 ) -> Result<bool, StorageError> {
     let path = path.to_owned();
-    if !is_made(&path) {
+    if !is_initialized(&path) {
         return Ok(true);
     }
     let directory = blocking(move || DataDir::open_existing(&path)).await?;

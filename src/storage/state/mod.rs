@@ -55,7 +55,7 @@ pub use shared::space::Space;
 pub use shared::stats::StateStats;
 pub use snapshots::export::Export;
 pub use snapshots::loader::{Loader, Prepared, StreamLoad};
-pub use snapshots::restore::{Founding, StateSummary};
+pub use snapshots::restore::{NewCluster, StateSummary};
 pub(super) use snapshots::restore::{current_database, restore, summary_of};
 pub(crate) use snapshots::save::remove_leftovers;
 pub use store::StateStore;

@@ -31,7 +31,7 @@ pub struct StateOptions {
     /// The scrub's rate limit, in bytes per second. 0 disables the scrub.
     pub scrub_bytes_per_second: u64,
     /// The pause before each pass of the scrub.
-    pub scrub_rest: Duration,
+    pub scrub_pause: Duration,
     /// Whether entries must be applied without gaps. It is disabled only for openraft's conformance
     /// suite, which skips indexes.
     pub consecutive_entries: bool,
@@ -50,7 +50,7 @@ impl Default for StateOptions {
 
             apply_limits: ApplyLimits::default(),
             scrub_bytes_per_second: 8 << 20,
-            scrub_rest: Duration::from_secs(3_600),
+            scrub_pause: Duration::from_secs(3_600),
             consecutive_entries: true,
         }
     }

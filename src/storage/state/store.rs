@@ -27,7 +27,7 @@ use super::snapshots::loader::Loader;
 use super::snapshots::save::{remove_leftovers, save};
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
-use crate::storage::directory::is_made;
+use crate::storage::directory::is_initialized;
 use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::SnapshotFile;
@@ -132,7 +132,7 @@ impl StateStore {
     }
 
     /// Returns the current users, roles and access keys.
-    pub fn access_now(&self) -> Arc<AccessTables> {
+    pub fn current_access(&self) -> Arc<AccessTables> {
         self.core.current_access()
     }
 
@@ -203,7 +203,7 @@ impl StateStore {
     pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
         blocking(move || {
-            if is_made(core.directory().path()) {
+            if is_initialized(core.directory().path()) {
                 reserve::ensure_reserved(core.directory().path());
             }
             let space = core.space(0);
@@ -309,7 +309,7 @@ impl StateStore {
     }
 
     /// Makes the scrub verify the log too.
-    pub fn scrub_log_too(&self, log: LogReader) {
+    pub fn include_log_in_scrub(&self, log: LogReader) {
         self.core.set_scrubbed_log(log);
     }
 

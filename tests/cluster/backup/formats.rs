@@ -70,7 +70,7 @@ async fn a_wrong_cluster_key_and_a_full_disk_leave_nothing_behind() {
     let convert = ["snapshot", "convert", text(&file), text(&output)];
     for command in [&restore[..], &convert] {
         let line = refused(&[command, &["--cluster-key", text(&wrong)]].concat());
-        assert!(line.contains("--cluster-key opens none of its secrets"), "{line}");
+        assert!(line.contains("--cluster-key decrypts none of its secrets"), "{line}");
         assert_eq!(names(directory.path()), [""; 0]);
 
         let command = [command, &["--cluster-key", text(cluster_key_file())]].concat();

@@ -58,7 +58,7 @@ async fn a_rotation_waits_for_every_member() {
     fs::copy(cluster_key_file(), &file).expect("copied");
     is_refused("keys in this file: n1, n2, n3;").await;
     cluster.nodes[0].kill();
-    is_refused("cannot be asked").await;
+    is_refused("cannot query the members").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

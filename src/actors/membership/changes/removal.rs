@@ -124,7 +124,7 @@ pub(super) async fn complete_changes(context: &MembershipContext) {
     let view = context.members.view();
     let me = context.raft.node().node_id;
     if view.leads && view.is_joint() {
-        tracing::info!("completing a change of the membership that was left half done");
+        tracing::info!("completing an unfinished membership change");
         if let Err(error) = complete_joint(context, &view, deadline).await {
             tracing::info!(%error, "the membership change is still pending");
             return sleep(RETRY_PAUSE).await;

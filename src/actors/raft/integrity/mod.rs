@@ -81,7 +81,7 @@ impl Integrity {
     /// Returns this node's state hash at `index`.
     pub fn hash_report(&self, index: u64) -> HashReport {
         let applied = self.engine.applied_log_id().map_or(0, |applied| applied.index);
-        let trusted = self.engine.trust().may(Duty::Gives);
+        let trusted = self.engine.trust().may(Duty::Exports);
         HashReport { hash: self.engine.state().hash_at(index), applied, trusted }
     }
 
@@ -93,7 +93,7 @@ impl Integrity {
         loop {
             interval.tick().await;
             let leads = self.engine.leadership() == Leadership::Local
-                && self.engine.trust().may(Duty::Gives);
+                && self.engine.trust().may(Duty::Exports);
             let index = self.engine.applied_log_id().map_or(0, |applied| applied.index);
             if !leads {
                 (last, _) = (0, self.no_majority.store(false, Relaxed));
@@ -123,7 +123,7 @@ impl Integrity {
     /// # Errors
     /// Fails if this node is untrusted, which includes differing from the majority.
     pub async fn is_agreed(&self) -> Result<bool, RequestError> {
-        self.engine.trust().check_gives()?;
+        self.engine.trust().check_exports()?;
         let me = self.engine.node().node_id;
         let index = self.engine.applied_log_id().map_or(0, |applied| applied.index);
         let Some(mine) = self.engine.state().hash_at(index) else { return Ok(true) };
@@ -132,7 +132,7 @@ impl Integrity {
         match compare(&answered.chain([(me, mine)]).collect()) {
             Verdict::Differ(nodes) if nodes.contains(&me) => {
                 self.engine.trust().distrust(Distrust::StateDiffers { index });
-                self.engine.trust().check_gives().map(|()| false)
+                self.engine.trust().check_exports().map(|()| false)
             }
             // The leader notifies the members that differ.
             Verdict::Agree | Verdict::Differ(_) => Ok(true),

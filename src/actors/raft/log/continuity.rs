@@ -15,7 +15,7 @@ use crate::types::LogId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::actors) enum LogGap {
     /// The entries after the state have been purged.
-    #[error("it ends at entry {index}, and the log begins behind entry {purged}")]
+    #[error("it ends at entry {index}, and the log begins after entry {purged}")]
     Removed {
         /// The state's last index.
         index: u64,
@@ -31,7 +31,7 @@ pub(in crate::actors) enum LogGap {
         last: u64,
     },
     /// The log has an entry of another term at that index.
-    #[error("its entry {index} is of term {theirs}, and that of the log of term {ours}")]
+    #[error("its entry {index} has term {theirs}, but the log's entry has term {ours}")]
     Other {
         /// The state's last index.
         index: u64,

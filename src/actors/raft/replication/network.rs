@@ -182,7 +182,7 @@ impl PeerNetwork {
             lane.note_lost_entries();
             tracing::warn!(
                 peer = self.target, %acknowledged, %lacks,
-                "the follower holds less of the log than it acknowledged; it is given it again"
+                "the follower lost acknowledged log entries; resending them"
             );
         }
         Ok(response)

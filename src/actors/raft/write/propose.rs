@@ -101,7 +101,7 @@ impl Writes {
         };
         if let Some(took) = self.slow.is_slow(began) {
             let (name, trace) = ("commit and apply", write.request_id);
-            let part = SlowPart { name, trace, is_whole: false, took };
+            let part = SlowPart { name, trace, is_root: false, took };
             self.slow.write(part, format_args!("bytes={bytes}"));
         }
         attempt

@@ -42,7 +42,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const LISTED_MAX: usize = 100;
 
 /// The etcd data to convert.
-pub struct Source<'a> {
+pub struct EtcdData<'a> {
     pub database: &'a File,
     /// The path of the database, for error messages.
     pub path: &'a Path,
@@ -92,7 +92,7 @@ struct Converter {
 /// Writes the state into an empty directory. `progress` receives the number of bytes read, and
 /// returns whether to continue.
 pub fn convert(
-    source: &Source<'_>,
+    source: &EtcdData<'_>,
     into: &DataDir,
     options: StateOptions,
     key: &ClusterKey,

@@ -129,7 +129,8 @@ impl PeerServer {
     }
 
     pub(super) async fn guarded(address: &str, identity: Identity, guard: Option<Guard>) -> Self {
-        let listener = super::eventually(|| Listener::bind(address)).await;
+        let listener =
+            super::eventually("the port is free", async || Listener::bind(address).await).await;
         let address = listener.local_addr().to_string();
         let counts = Counts::new();
         let service = EchoPeer { counts: counts.clone() };

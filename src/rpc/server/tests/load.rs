@@ -113,8 +113,10 @@ async fn a_client_that_does_not_read_holds_no_more_than_its_share() {
     assert!(busiest > 0, "the answers wait");
     assert!(busiest < most, "{busiest}");
     drop(greedy);
-    super::eventually(|| async { if server.node.bytes() == 0 { Ok(()) } else { Err("held") } })
-        .await;
+    super::eventually("the budget is released", async || {
+        if server.node.bytes() == 0 { Ok(()) } else { Err("held") }
+    })
+    .await;
 }
 
 #[tokio::test]

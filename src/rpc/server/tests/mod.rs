@@ -10,17 +10,16 @@ mod signing;
 mod stopping;
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use crate::rpc::server::REFUSAL_REASONS;
 use crate::rpc::transport::Identity;
 use crate::service::{CallerRefused, RequestObserver};
 use crate::types::{ClusterId, StartClaim};
+use crate::wait::{eventually, soon};
 
 /// Nothing in these tests takes longer than this unless it is broken.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -28,33 +27,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId(0xC1);
 const IDENTITY: Identity =
     Identity { cluster_id: CLUSTER, node_id: 1, incarnation: 11, claim: StartClaim::NONE };
-
-/// Fails the test when `future` takes too long.
-async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(TIMEOUT, future).await.expect("this takes no time unless it is broken")
-}
-
-/// Retries `attempt` until it succeeds.
-async fn eventually<T, E: std::fmt::Debug, F>(mut attempt: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Result<T, E>>,
-{
-    let mut tick = tokio::time::interval(Duration::from_millis(5));
-    let last_error = Mutex::new(None);
-    let trying = async {
-        loop {
-            match attempt().await {
-                Ok(done) => return done,
-                Err(error) => *last_error.lock().unwrap() = Some(error),
-            }
-            tick.tick().await;
-        }
-    };
-    match timeout(TIMEOUT, trying).await {
-        Ok(done) => done,
-        Err(_) => panic!("never worked; at last: {:?}", last_error.lock().unwrap()),
-    }
-}
 
 /// Counts the events that an observer receives.
 #[derive(Debug)]
@@ -86,7 +58,7 @@ impl Counts {
 }
 
 impl RequestObserver for Counts {
-    fn answered(&self, method: &'static str, result: &'static str, count: usize, _: Duration) {
+    fn completed(&self, method: &'static str, result: &'static str, count: usize, _: Duration) {
         self.count_many(format!("{method} {result}"), count);
     }
 

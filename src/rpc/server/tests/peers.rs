@@ -108,7 +108,7 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
         assert!(error.to_string().contains(&address), "{error}");
     }
     let _server = PeerServer::at(&address, IDENTITY).await;
-    eventually(|| control.read_index(LONG)).await;
+    eventually("the peer responds", async || control.read_index(LONG).await).await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn a_peer_that_restarts_is_found_again_and_a_call_it_was_working_on_is_los
     let error = soon(held).await.expect("ran").expect_err("cut");
     assert!(matches!(error, PeerCallError::Lost { .. }), "{error}");
     let again = PeerServer::at(&server.address, IDENTITY).await;
-    eventually(|| lane.append(append(0), LONG)).await;
+    eventually("the peer responds again", async || lane.append(append(0), LONG).await).await;
     assert_eq!(again.counts.of("opened append"), 1);
 }
 
@@ -157,7 +157,7 @@ async fn a_node_that_lost_its_data_is_not_recognised() {
     server.handle.stop(Duration::ZERO).await;
     let wiped = Identity { incarnation: 12, ..IDENTITY };
     let _server = PeerServer::at(&server.address, wiped).await;
-    eventually(|| async {
+    eventually("the new data directory is noticed", async || {
         match control.read_index(LONG).await {
             Err(PeerCallError::Unreachable { reason })
                 if reason.contains("came back with another data directory") =>

@@ -108,7 +108,10 @@ async fn a_connection_over_the_limit_is_refused_until_a_slot_is_free() {
     is_served(&first).await;
     drop(second);
     let options = ConnectOptions::default();
-    let third = super::eventually(|| connect_store(&server.address, &options)).await;
+    let third = super::eventually("a connection is accepted", async || {
+        connect_store(&server.address, &options).await
+    })
+    .await;
     is_served(&third).await;
 }
 

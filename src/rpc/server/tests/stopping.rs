@@ -24,7 +24,7 @@ async fn requests_in_flight_are_answered_and_then_everything_is_closed() {
     server.counts.reaches("held", 1).await;
     let stopped = tokio::spawn(server.handle.stop(LONG));
     soon(idle.closed()).await;
-    super::eventually(|| async {
+    super::eventually("the listener is closed", async || {
         match TcpStream::connect(&server.address).await {
             Ok(_) => Err("still listening"),
             Err(_) => Ok(()),

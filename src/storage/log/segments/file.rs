@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::storage::environment::disk_room;
+use crate::storage::environment::disk_space;
 use crate::storage::log::block::{self, AlignedBuffer, BLOCK_BYTES, Block, DIRECT, Header};
 use crate::storage::{StorageError, durable_file};
 
@@ -92,7 +92,7 @@ impl Layout {
     /// replacements.
     pub(super) fn keep_lost<'a>(&self, segments: impl Iterator<Item = &'a u64> + Clone) {
         let bytes = (segments.clone().count() as u64 + 1) * self.segment_bytes();
-        if !disk_room(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
+        if !disk_space(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
             return;
         }
         for (ordinal, segment) in segments.enumerate() {

@@ -14,7 +14,7 @@ use super::recovery::{Recovery, recover};
 use crate::consensus::RaftEntry;
 use crate::entropy;
 use crate::failpoint::crash_point;
-use crate::storage::environment::disk_room;
+use crate::storage::environment::disk_space;
 use crate::storage::log::block::{BLOCK_BYTES, BODY_BYTES};
 use crate::storage::log::entry_layout;
 use crate::storage::log::record::{Item, take_item};
@@ -73,7 +73,7 @@ impl Segments {
         purged: Option<LogId>,
     ) -> Result<Self, StorageError> {
         remove_all(directory)?;
-        let bytes = size_on(disk_room(directory)?.total_bytes, segment_bytes);
+        let bytes = size_on(disk_space(directory)?.total_bytes, segment_bytes);
         let segment_blocks = (bytes / BLOCK_BYTES as u64).max(2);
         let salt = entropy::draw::<u64>() << 32;
         let layout = Layout { directory: directory.to_owned(), segment_blocks, salt };
@@ -205,7 +205,7 @@ impl Segments {
     /// Recycles purged segments and creates the next one. Returns whether it recycled any.
     pub(super) fn maintain(&self) -> Result<bool, StorageError> {
         let recycled = self.recycle(&mut self.control.lock())?;
-        if disk_room(&self.layout.directory)?.free_bytes / self.layout.segment_bytes()
+        if disk_space(&self.layout.directory)?.free_bytes / self.layout.segment_bytes()
             >= FREE_SEGMENTS_MIN
         {
             let horizon = self.horizon(&self.series.lock());

@@ -25,7 +25,7 @@ use crate::consensus::{
     ApplyResponse, RaftEntry, RaftLogId, RaftMembership, RaftStoredMembership, TypeConfig,
     log_id_from_openraft, membership_from_openraft,
 };
-use crate::failpoint::{crash_point, decides_otherwise};
+use crate::failpoint::{crash_point, diverges_on};
 use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::runtime::in_place;
 use crate::storage::StorageError;
@@ -297,7 +297,7 @@ impl<'a> Applier<'a> {
         let mut changes = applied.changes;
         for change in &mut changes {
             if let Change::Put { key, value, .. } = change
-                && decides_otherwise(key)
+                && diverges_on(key)
             {
                 *value = Bytes::from_static(b"otherwise");
             }

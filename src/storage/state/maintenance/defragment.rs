@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use crate::failpoint::crash_point;
 use crate::storage::StorageError;
-use crate::storage::environment::{Durability, disk_room};
+use crate::storage::environment::{Durability, disk_space};
 use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
@@ -108,7 +108,7 @@ fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentEr
     core.check()?;
     let needed_bytes = core.measured_space().stored_bytes;
     if check_fits(core.directory().path(), needed_bytes, needed_bytes).is_err() {
-        let free_bytes = disk_room(core.directory().path())?.free_bytes;
+        let free_bytes = disk_space(core.directory().path())?.free_bytes;
         return Err(DefragmentError::NoSpace { needed_bytes, free_bytes });
     }
     let mut flushing = core.flushing();

@@ -46,7 +46,7 @@ pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, Stor
 fn run(core: &StateCore) {
     // The initial check skips the records, because every read verifies them and a starting node is
     // busy.
-    if !core.pause_scrub(INITIAL_DELAY.min(core.options().scrub_rest)) {
+    if !core.pause_scrub(INITIAL_DELAY.min(core.options().scrub_pause)) {
         return;
     }
     panic_point();
@@ -57,7 +57,7 @@ fn run(core: &StateCore) {
             tracing::error!(%error, "the initial scrub was interrupted")
         }
     }
-    while core.pause_scrub(core.options().scrub_rest) {
+    while core.pause_scrub(core.options().scrub_pause) {
         let started = clock::monotonic();
         match pass(core) {
             Ok(Pass::Complete) => core.hooks().scrub_completed(started.elapsed().as_secs_f64()),
@@ -142,7 +142,7 @@ fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usi
 
 fn log(core: &StateCore) -> Result<Pass, StorageError> {
     let Some(log) = core.scrubbed_log() else { return Ok(Pass::Complete) };
-    match log.read_through(&|bytes| throttle(core, bytes)) {
+    match log.verify_all(&|bytes| throttle(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
         Ok(false) => Ok(Pass::Stopped),
         // A corrupt log has already reported a fatal error, so the node is stopping.

@@ -32,7 +32,7 @@ pub(super) fn count(
             total += 1;
             ControlFlow::Continue(())
         })?;
-        if visits.so_far().is_break() {
+        if visits.control_flow().is_break() {
             // Still cache the completed blocks, to speed up the next attempt.
             break;
         }

@@ -44,7 +44,7 @@ impl View {
 
     /// Returns the first main revision from which all events are still stored. That is the compact
     /// revision, or an earlier one while compacted versions have not been removed yet.
-    pub fn first_whole_revision(&self) -> Result<u64, StorageError> {
+    pub fn first_complete_revision(&self) -> Result<u64, StorageError> {
         let removed = self.reader.tables().meta(self.reader.txn())?.compaction;
         let first = match removed.complete {
             true => removed.target,
@@ -57,7 +57,7 @@ impl View {
     /// Returns the events from revision `from` to the end of main revision `to`, up to about
     /// `bytes_max`. Returns at least one event if there is any.
     ///
-    /// `from` must not be below [`first_whole_revision`](Self::first_whole_revision), and `to` must
+    /// `from` must not be below [`first_complete_revision`](Self::first_complete_revision), and `to` must
     /// not be above [`settled_revision`](Self::settled_revision). Otherwise events would be
     /// missing.
     pub fn events(

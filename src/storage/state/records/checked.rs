@@ -1,7 +1,7 @@
 //! The state's tables in LMDB. All of their records are read and written here.
 //!
 //! No other code holds an LMDB handle to these tables, so no record can be read unverified
-//! (`tests/floors.rs` enforces this). [`sealed_record`] describes what is stored with each record.
+//! (`tests/layers` enforces this). [`sealed_record`] describes what is stored with each record.
 //!
 //! # Missing records
 //! Corruption of LMDB's own pages can hide intact records. How a missing record is detected depends

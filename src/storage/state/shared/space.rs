@@ -15,7 +15,7 @@ use super::state_core::StateCore;
 use super::stats::stats;
 use crate::storage::StorageError;
 use crate::storage::budget::{self, Budget, Usage};
-use crate::storage::environment::disk_room;
+use crate::storage::environment::disk_space;
 use crate::storage::log::overhead_bytes;
 use crate::storage::names::{
     ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, INCOMING, LOG, REFUSED, REFUSED_ROTATED, RESERVE,
@@ -65,7 +65,7 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
 
 fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, StorageError> {
     let (directory, options) = (core.directory().path(), core.options());
-    let (stats, disk) = (stats(core)?, disk_room(directory)?);
+    let (stats, disk) = (stats(core)?, disk_space(directory)?);
     let reader = core.head().tables.read()?;
 
     let allocated_bytes = reader.tables().environment().allocated_bytes()?;
@@ -94,7 +94,7 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
         ]),
         audit_max: options.audit_bytes_max,
         // With `--wal-dir` the log has another disk, of which it takes the same share.
-        log_max: options.log_bytes_max.min(disk_room(&directory.join(LOG))?.total_bytes / 8),
+        log_max: options.log_bytes_max.min(disk_space(&directory.join(LOG))?.total_bytes / 8),
         quota: options.quota_bytes,
         map: stats.map_bytes,
     };
@@ -124,7 +124,7 @@ fn bytes_on_disk(path: &Path, seen: &mut HashSet<u64>) -> u64 {
 /// disk of `path`. A copy must fail before the disk is full, because a flush that fails stops the
 /// node.
 pub(crate) fn check_fits(path: &Path, bytes: u64, copy_bytes: u64) -> Result<(), StorageError> {
-    let disk = disk_room(path)?;
+    let disk = disk_space(path)?;
     if budget::fits(bytes, copy_bytes, disk.free_bytes, disk.total_bytes) {
         return Ok(());
     }

@@ -18,13 +18,13 @@ use crate::types::{LogId, MembershipConfig, NodeRegistry};
 
 /// How to bootstrap a new cluster from the state of an old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct NewCluster {
     /// Its members.
     pub members: MembershipConfig,
     /// How far the revision is bumped. All earlier revisions then count as compacted. The old
     /// cluster may have continued after the snapshot, and a revision that a client saw there must
     /// not refer to a different value here. With 0, the revision and the history are kept.
-    pub revision_step: u64,
+    pub revision_bump: u64,
 }
 
 /// Fills `state` from `file`, which is verified meanwhile. Returns the last applied entry. Blocks.
@@ -35,7 +35,7 @@ pub(crate) fn restore(
     state: &Path,
     map_bytes: u64,
     file: &SnapshotFile,
-    new_cluster: Option<Founding>,
+    new_cluster: Option<NewCluster>,
 ) -> Result<Option<LogId>, StorageError> {
     let epoch = EpochDirectory::open(state)?;
 
@@ -52,16 +52,16 @@ pub(crate) fn restore(
         return Err(file.contradiction("its position in the log"));
     }
     let mut writer = TableWriter::begin(&tables)?;
-    if let Some(Founding { members: initial_members, revision_step }) = new_cluster {
+    if let Some(NewCluster { members: initial_members, revision_bump }) = new_cluster {
         let last_node_id = initial_members.nodes.keys().next_back().copied().unwrap_or(0);
         let format_in_use = file.header().format_in_use();
         let node_registry = NodeRegistry { last_node_id, format_in_use, ..NodeRegistry::default() };
         writer.put(Table::Meta, NODE_REGISTRY_KEY, &encode_node_registry(&node_registry.into()))?;
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;
-        if revision_step > 0 {
+        if revision_bump > 0 {
             let overflow = || file.contradiction("its revision is too high to be bumped");
-            let moved = meta.revision.checked_add(revision_step).ok_or_else(overflow)?;
+            let moved = meta.revision.checked_add(revision_bump).ok_or_else(overflow)?;
             (meta.revision, meta.compact_revision) = (moved, moved);
         }
     }

@@ -14,9 +14,7 @@ use crate::types::{
     ClusterRequest, ClusterResponse, MembershipStatus, Operation, Principal, PutRequest,
     RequestError, StartClaim,
 };
-
-/// A timeout far above what any wait here takes.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+use crate::wait::WAIT_MAX;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_non_member_may_only_query_its_membership_status() {
