@@ -1,4 +1,5 @@
-//! An object store with faults, and the check that its archive restores what the cluster had.
+//! An object store that injects faults, and the check that the archive in it restores the cluster's
+//! state.
 
 use std::fmt;
 use std::path::Path as FilePath;
@@ -27,10 +28,10 @@ use crate::timeline::count;
 
 pub const URL: &str = "s3://simulated";
 
-/// Where the archive is restored.
+/// The directory into which the archive is restored.
 pub const SCRATCH: &str = "/mnt/restored";
 
-static IS_AWAY: AtomicBool = AtomicBool::new(false);
+static IS_UNAVAILABLE: AtomicBool = AtomicBool::new(false);
 static IS_HEALED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Debug)]
@@ -39,23 +40,25 @@ struct FaultyStore {
     seed: u64,
 }
 
-/// Every 5 s the store draws how it behaves. With one seed in three, it then stays away until [`heal`].
+/// Installs the store. It draws a new behaviour every 5 s. For one seed in three, it becomes
+/// unavailable after 15 s and stays so until [`heal`].
 pub fn start(seed: u64) {
     s3::STORE
         .set(Arc::new(FaultyStore { objects: Arc::default(), seed }))
         .expect("one run in a process");
 }
 
-pub fn go_away() {
-    IS_AWAY.store(true, Ordering::Relaxed);
+pub fn begin_outage() {
+    IS_UNAVAILABLE.store(true, Ordering::Relaxed);
 }
 
 pub fn heal() {
-    IS_AWAY.store(false, Ordering::Relaxed);
+    IS_UNAVAILABLE.store(false, Ordering::Relaxed);
     IS_HEALED.store(true, Ordering::Relaxed);
 }
 
-/// Restores the end of each range, which checks every state hash on the way, and compares the last with the cluster.
+/// Restores the end of each archived range, which verifies every state hash on the way. Then
+/// restores `revision` and compares it with the cluster.
 pub async fn check(
     client: chainfire::Client,
     revision: u64,
@@ -94,7 +97,7 @@ impl FaultyStore {
         let period = scheduler::now() / (5 * SECOND);
         sleep(Duration::from_millis(20)).await;
         match Rng::new(self.seed ^ period).below(6) {
-            _ if IS_AWAY.load(Ordering::Relaxed) => failure("away"),
+            _ if IS_UNAVAILABLE.load(Ordering::Relaxed) => failure("away"),
             _ if IS_HEALED.load(Ordering::Relaxed) => request.await,
             _ if self.seed.is_multiple_of(3) && period > 2 => failure("away"),
             0 => failure("503"),

@@ -1,4 +1,4 @@
-//! Runs seeds, each in a process of its own, and reads what they print.
+//! Runs each seed in its own process and parses the output.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,11 +11,11 @@ use crate::command::{Case, Tuning};
 use crate::system::isolation;
 use crate::timeline::{COUNT, FINDING, SECONDS};
 
-/// Saves a run the system calls and page faults of giving memory back.
+/// Makes glibc keep freed memory, which saves the system calls and page faults of releasing it.
 const KEEP_FREED_MEMORY: &str = "glibc.malloc.trim_threshold=1073741824:\
     glibc.malloc.mmap_threshold=33554432:glibc.malloc.arena_max=1:glibc.malloc.tcache_count=1000";
 
-/// What one run printed.
+/// The output of one run.
 pub struct Outcome {
     pub timeline: String,
     pub took: Duration,
@@ -63,12 +63,17 @@ pub fn for_each(
     seeds: impl Iterator<Item = u64> + Send,
     work: impl Fn(u64, usize) -> io::Result<bool> + Sync,
 ) -> io::Result<()> {
-    let (seeds, goes_on) = (Mutex::new(seeds), AtomicBool::new(true));
-    let next =
-        || seeds.lock().expect("not poisoned").next().filter(|_| goes_on.load(Ordering::Relaxed));
+    let (seeds, should_continue) = (Mutex::new(seeds), AtomicBool::new(true));
+    let next = || {
+        seeds
+            .lock()
+            .expect("not poisoned")
+            .next()
+            .filter(|_| should_continue.load(Ordering::Relaxed))
+    };
     let worker = |processor| {
         while let Some(seed) = next() {
-            goes_on.fetch_and(work(seed, processor)?, Ordering::Relaxed);
+            should_continue.fetch_and(work(seed, processor)?, Ordering::Relaxed);
         }
         Ok(())
     };
@@ -127,7 +132,7 @@ pub fn search(
     Ok(failed.is_empty())
 }
 
-/// Leaves out every fault without which the run still fails in the same way.
+/// Removes every fault that is not needed to reproduce the same kind of failure.
 pub fn shrink(mut case: Case, tuning: &Tuning, processor: usize) -> io::Result<Case> {
     let outcome = run_case(&case, tuning, processor)?;
     let Some(failure) = outcome.failure() else { return Ok(case) };

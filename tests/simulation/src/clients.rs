@@ -1,4 +1,4 @@
-//! The clients of a run: the torture tests' workloads, and probes for the check of liveness.
+//! The clients of a run: the torture tests' workloads, and probes for the liveness check.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,69 +18,72 @@ use crate::system::executor::Executor;
 use crate::system::{Nanos, scheduler};
 use crate::timeline::count;
 
-/// Those who take locks have a machine each, which is paused while they hold one.
+/// Each lock client has its own machine, so that it can be paused while it holds a lock.
 pub const LOCKERS: usize = 3;
-/// A counter of the torture tests: its version must be the number of its puts.
+/// The history checks treat this key as a counter: its version must equal the number of puts.
 const PROBED: &str = "c/probe";
 const PROBE_EVERY: Duration = Duration::from_millis(180);
 const BULK_EVERY: Duration = Duration::from_millis(200);
-/// What the large values take together, which is below the smallest quota.
+/// The total size of the large values. It is below the smallest quota.
 const BULK_BYTES: usize = 800_000;
 
 /// When the probes last succeeded.
 #[derive(Default)]
 pub struct Probes {
-    /// When the last put was sent that was acknowledged.
+    /// When the last acknowledged put was sent.
     pub written: AtomicU64,
-    /// The same, but a refusal for lack of space counts too.
+    /// Like `written`, but a put that was rejected for lack of space counts too.
     pub answered: AtomicU64,
-    /// When each watch had its last event.
+    /// When each watch received its last event.
     pub events: Vec<AtomicU64>,
 }
 
-/// Starts the clients. Each receiver tells when one has added its operations to the history.
+/// Starts the clients. Each receiver completes when its client has added its operations to the
+/// history.
 pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot::Receiver<()>>) {
     let (plan, endpoints, executor) = (&cluster.plan, &cluster.endpoints, &mut cluster.executor);
     let _ = endpoints.world.pause_machine.set(pause_machine);
-    let mut hired = 0;
-    let mut hire = |executor: &Executor, workload, pin, timeout_ms, attempt_ms, rng: &mut Rng| {
-        let client = executor.enter(|| match pin {
-            Some(slot) => endpoints.client(&[slot], timeout_ms, attempt_ms, false),
-            None => roaming(
-                endpoints,
-                rng.index(plan.members),
-                timeout_ms,
-                attempt_ms,
-                rng.chance(50) && workload != Workload::Lock,
-            ),
-        });
-        hired += 1;
-        Worker {
-            world: endpoints.world.clone(),
-            client,
-            id: hired,
-            pin,
-            workload,
-            rng: Rng::new(rng.next()),
-            timeout: Duration::from_millis(timeout_ms),
-            think_us: plan.think_ms * 1_000,
-            others: Vec::new(),
-            log: Vec::new(),
-            next_element: 0,
-            fresh: None,
-            cancels: false,
-        }
-    };
+    let mut last_id = 0;
+    let mut new_worker =
+        |executor: &Executor, workload, pin, timeout_ms, attempt_ms, rng: &mut Rng| {
+            let client = executor.enter(|| match pin {
+                Some(slot) => endpoints.client(&[slot], timeout_ms, attempt_ms, false),
+                None => roaming(
+                    endpoints,
+                    rng.index(plan.members),
+                    timeout_ms,
+                    attempt_ms,
+                    rng.chance(50) && workload != Workload::Lock,
+                ),
+            });
+            last_id += 1;
+            Worker {
+                world: endpoints.world.clone(),
+                client,
+                id: last_id,
+                pin,
+                workload,
+                rng: Rng::new(rng.next()),
+                timeout: Duration::from_millis(timeout_ms),
+                think_us: plan.think_ms * 1_000,
+                others: Vec::new(),
+                log: Vec::new(),
+                next_element: 0,
+                fresh: None,
+                cancels: false,
+            }
+        };
     let mut running = Vec::new();
     for &workload in &plan.workloads {
         for place in 0..LOCKERS {
-            // One client stays with one node, and one retries long before its request can have ended.
+            // One client is pinned to a node, and one retries long before its request can have
+            // completed.
             let (pin, attempt_ms) = match (workload, place) {
                 (Workload::Register | Workload::Bank, 0) => (Some(rng.index(plan.members)), 700),
                 (Workload::Set, 0) => (None, *rng.one_of(&[5, 50])),
                 _ => (None, 600),
             };
-            let mut worker = hire(executor, workload, pin, 3_000, attempt_ms, rng);
+            let mut worker = new_worker(executor, workload, pin, 3_000, attempt_ms, rng);
             worker.cancels = workload == Workload::Set && place == 1;
             let machine = if workload == Workload::Lock { plan.slots + 1 + place } else { 0 };
             running.push(executor.spawn(machine, worker.run()));
@@ -89,17 +92,15 @@ pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot:
     if plan.bulk_bytes > 0 {
         running.push(executor.spawn(
             0,
-            fill(hire(executor, Workload::Set, None, 3_000, 1_000, rng), plan.bulk_bytes),
+            fill(new_worker(executor, Workload::Set, None, 3_000, 1_000, rng), plan.bulk_bytes),
         ));
     }
     let events = (0..plan.members.min(3)).map(|_| AtomicU64::new(0)).collect();
     let probes = Arc::new(Probes { events, ..Probes::default() });
-    running.push(
-        executor.spawn(
-            0,
-            write(hire(executor, Workload::Set, None, 10_000, 2_000, rng), probes.clone()),
-        ),
-    );
+    running.push(executor.spawn(
+        0,
+        write(new_worker(executor, Workload::Set, None, 10_000, 2_000, rng), probes.clone()),
+    ));
     for first in 0..probes.events.len() {
         let client = roaming(endpoints, first, 10_000, 2_000, false);
         drop(executor.spawn(0, watch(client, probes.clone(), first)));
@@ -107,7 +108,7 @@ pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot:
     (probes, running)
 }
 
-/// Returns a client of every slot that begins with `first`.
+/// Returns a client that knows every slot and tries `first` first.
 fn roaming(
     endpoints: &Endpoints,
     first: usize,

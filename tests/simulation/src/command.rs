@@ -13,7 +13,7 @@ use crate::plan::Plan;
 use crate::system::isolation;
 use crate::{campaign, planted, run, timeline};
 
-/// Seeds that have found a fault, with its description.
+/// Seeds that have found a bug, each with a description.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 const DEFAULT_LOG: &str = "chainfire=info";
 
@@ -123,7 +123,7 @@ impl Case {
     }
 }
 
-/// Refuses a misspelled level, which the library would take for a target.
+/// Rejects a misspelled level, which `tracing` would take for a target.
 fn log_filter(text: &str) -> Result<String, String> {
     for directive in text.split(',') {
         let level = directive.split_once('=').map_or(directive, |(_, level)| level);
@@ -144,7 +144,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Returns whether all is well.
+/// Returns whether all checks passed.
 fn execute(command: Command) -> io::Result<bool> {
     match command {
         Command::Search { from, seeds, seconds, regressions, twice_every, tuning } => {

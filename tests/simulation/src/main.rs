@@ -1,4 +1,4 @@
-//! Runs real nodes and clients under faults in simulated time. A seed decides everything.
+//! Runs real nodes and clients under faults in simulated time. A seed determines the whole run.
 //!
 //! - `plan`: what a seed decides in advance; `run`: one run, from start to verdict
 //! - `cluster`, `clients`: the nodes with their faults and their operator, and the clients

@@ -1,4 +1,4 @@
-//! Everything that a seed decides before the run begins. Pure.
+//! Everything that a seed determines before the run begins. This module does no I/O.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,34 +15,34 @@ const FAULTS_UNTIL: Nanos = 45 * SECOND;
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub members: usize,
-    /// Machines for nodes: the members, and room for joins.
+    /// The number of machines for nodes: the initial members, plus spare machines for joins.
     pub slots: usize,
     pub workloads: Vec<Workload>,
     /// The mean pause between two operations of a client.
     pub think_ms: u64,
-    /// The size of the values of a client that fills the store; 0 = there is none.
+    /// The value size of the client that fills the store, or 0 if there is no such client.
     pub bulk_bytes: usize,
     /// Whether history is compacted, so that it cannot be read back.
     pub compacts: bool,
     pub disk_mib: u64,
     pub sync_time: Nanos,
     pub link_delay: Nanos,
-    /// By slot.
+    /// The clock drift of each slot.
     pub drift_ppm: Vec<i64>,
     /// Configuration of every node, in TOML.
     pub settings: String,
     /// In the order in which they begin.
     pub faults: Vec<Fault>,
-    /// How long the object store is away at the end.
+    /// How long the object store is unavailable at the end of the run.
     pub outage: Nanos,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
-    /// Its place in the complete plan, by which a replay leaves it out.
+    /// Its index in the complete plan, which `--without` refers to.
     pub number: usize,
     pub at: Nanos,
-    /// None = it never heals.
+    /// `None` if it never heals.
     pub lasts: Option<Nanos>,
     pub kind: Kind,
     pub target: Target,
@@ -54,14 +54,14 @@ pub struct Fault {
 pub enum Kind {
     /// SIGKILL. Its connections are closed at once.
     Crash,
-    /// A crash that nobody hears of until the machine returns.
+    /// A crash that peers do not notice until the machine returns.
     PowerOff,
     /// SIGTERM.
     Stop,
     Pause,
     /// Cut off from the other nodes, but not from clients.
     Isolate,
-    /// Cut off from everybody.
+    /// Cut off from all nodes and clients.
     Unplug,
     /// Receives nothing from other nodes.
     CutInbound,
@@ -88,7 +88,7 @@ pub enum Kind {
     Defragment,
     /// `member update`, and then a restart at that address.
     UpdateAddress,
-    /// `member update` to an address at which nobody ever listens.
+    /// `member update` to an address on which no node ever listens.
     WrongAddress,
     /// A restart at another address, without `member update`.
     MoveUnannounced,
@@ -101,7 +101,7 @@ pub enum Target {
     Any,
     /// The node that was started last in a new directory.
     Newest,
-    /// One that another fault affects.
+    /// A node that another fault already affects.
     Faulty,
     All,
 }
@@ -134,7 +134,7 @@ impl Kind {
         Self::Defragment,
     ];
 
-    /// Drawn apart from the others, so that they meet every kind.
+    /// These are drawn separately, so that they are combined with every other kind.
     const MOVES: [Self; 3] = [Self::UpdateAddress, Self::WrongAddress, Self::MoveUnannounced];
 
     fn changes_members(self) -> bool {
@@ -193,7 +193,7 @@ impl Plan {
         let members = *rng.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let slots = members + 2;
         let faults = faults(rng);
-        // A node gets by with a disk that hangs until its memory for changes is full.
+        // A node keeps working with a hung disk until its memory table is full.
         let bulk_bytes = match faults.iter().any(|fault| fault.kind == Kind::HungDisk) {
             true => *rng.one_of(&[0, 40_000, 120_000]),
             false => *rng.one_of(&[0, 0, 0, 0, 0, 0, 4_000, 40_000]),
@@ -245,11 +245,11 @@ impl fmt::Display for Plan {
 /// Returns small limits, so that purges, snapshots, compactions and the quota occur within a minute.
 fn settings(rng: &mut Rng, plan: &Plan) -> String {
     let (compacts, bulk_bytes) = (plan.compacts, plan.bulk_bytes as u64);
-    // Eight entries for each slow sync are fewer than the clients send.
+    // With slow syncs, eight entries per append could not keep up with the clients.
     let few_entries = if plan.sync_time < 80 * MILLISECOND { 8 } else { 128 };
     // A snapshot after every large value would take most of a run's real time.
     let small_log = |bytes: u64| bytes.max(25 * bulk_bytes);
-    // A large snapshot at a low rate would take longer than a pause may last.
+    // At a low rate, a large snapshot would take longer than the liveness check allows.
     let slow_transfer = if bulk_bytes == 0 { 256 << 10 } else { 64 << 20 };
     let mut one_of = |name: &str, values: &[u64]| format!("{name} = {}\n", rng.one_of(values));
     let mut lines = vec![
@@ -272,7 +272,8 @@ fn settings(rng: &mut Rng, plan: &Plan) -> String {
 
 const QUOTA_BYTES_MIN: u64 = 3 << 20;
 
-/// Each seed uses a few kinds of faults, so that each kind meets itself and the others often.
+/// Each seed uses only a few kinds of faults, so that each often overlaps with itself and the
+/// others.
 fn faults(rng: &mut Rng) -> Vec<Fault> {
     let mut kinds: Vec<_> = (0..rng.between(1, 6)).map(|_| *rng.one_of(&Kind::ALL)).collect();
     if rng.chance(40) {
@@ -292,7 +293,7 @@ fn faults(rng: &mut Rng) -> Vec<Fault> {
             ]),
         };
         add(&mut faults, rng, at, lasts, kind, target);
-        // The next one often strikes while the cluster still handles this one.
+        // The next fault often begins while the cluster is still handling this one.
         let is_close = rng.chance(if kind.changes_members() { 60 } else { 25 });
         let soon = *rng.one_of(&[30, 150, 1_000]) * MILLISECOND;
         at += rng.below(if is_close { soon } else { 2 * gap });
@@ -315,7 +316,7 @@ fn faults(rng: &mut Rng) -> Vec<Fault> {
     faults
 }
 
-/// Adds changes of addresses to a quarter of the plans.
+/// Adds address changes to a quarter of the plans.
 fn add_moves(faults: &mut Vec<Fault>) {
     let rng = &mut Rng::new(faults.first().map_or(0, |fault| !fault.choices));
     if !rng.chance(25) {

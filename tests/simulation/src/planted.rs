@@ -1,4 +1,5 @@
-//! Evidence that the simulation finds bugs: it finds those of `src/failpoint/planted.rs` that it models.
+//! Shows that the simulation finds bugs: it must find those in `src/failpoint/planted.rs` that it
+//! models.
 
 use std::io;
 use std::sync::Mutex;
@@ -12,41 +13,41 @@ use crate::system::{MILLISECOND, NEVER, SECOND};
 
 struct Planted {
     name: &'static str,
-    /// It is found by a seed below this.
+    /// A seed below this number must find it.
     seeds: u64,
-    /// Saves the time of the seeds that cannot find it.
-    may_show: fn(&Plan) -> bool,
+    /// Filters out the plans that cannot trigger it, to save time.
+    may_trigger: fn(&Plan) -> bool,
 }
 
 const ALL: [Planted; 7] = [
-    Planted { name: "stale-read-index", seeds: 50, may_show: |_| true },
+    Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
     Planted {
         name: "lease-ends-early",
         seeds: 500,
-        may_show: |plan| plan.workloads.contains(&Workload::Lease),
+        may_trigger: |plan| plan.workloads.contains(&Workload::Lease),
     },
-    Planted { name: "unseeded-learner", seeds: 50, may_show: |plan| plan.has(&[Kind::Join], 0) },
+    Planted { name: "unseeded-learner", seeds: 50, may_trigger: |plan| plan.has(&[Kind::Join], 0) },
     Planted {
         name: "hung-leader-stays",
         seeds: 2_000,
-        may_show: |plan| plan.bulk_bytes > 0 && plan.has(&[Kind::HungDisk], NEVER),
+        may_trigger: |plan| plan.bulk_bytes > 0 && plan.has(&[Kind::HungDisk], NEVER),
     },
     Planted {
         name: "election-ignores-disk",
         seeds: 2_000,
-        may_show: |plan| {
+        may_trigger: |plan| {
             plan.sync_time >= 500 * MILLISECOND && plan.has(&[Kind::Crash, Kind::PowerOff], 0)
         },
     },
     Planted {
         name: "stale-member-refuses",
         seeds: 2_000,
-        may_show: |plan| plan.has(&[Kind::Replace], 0) && plan.has(&[Kind::Crash], NEVER),
+        may_trigger: |plan| plan.has(&[Kind::Replace], 0) && plan.has(&[Kind::Crash], NEVER),
     },
     Planted {
         name: "silent-watch",
         seeds: 1_000,
-        may_show: |plan| plan.has(&[Kind::Isolate, Kind::CutInbound], 12 * SECOND),
+        may_trigger: |plan| plan.has(&[Kind::Isolate, Kind::CutInbound], 12 * SECOND),
     },
 ];
 
@@ -76,7 +77,7 @@ pub fn find_all(mut tuning: Tuning) -> io::Result<bool> {
 /// Returns the first seed that fails with the fault and passes without it, and the kind of failure.
 fn find(planted: &Planted, tuning: &Tuning) -> io::Result<Option<(u64, String)>> {
     let with_fault = Tuning { plant: Some(planted.name.to_owned()), ..tuning.clone() };
-    let seeds = (0..planted.seeds).filter(|seed| (planted.may_show)(&Case::of(*seed).plan().0));
+    let seeds = (0..planted.seeds).filter(|seed| (planted.may_trigger)(&Case::of(*seed).plan().0));
     let found = Mutex::new(Vec::new());
     for_each(seeds, |seed, processor| {
         let outcome = run_case(&Case::of(seed), &with_fault, processor)?;

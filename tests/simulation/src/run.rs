@@ -1,5 +1,5 @@
-//! One run, in a process of its own: the cluster starts, clients work, faults strike, and the history
-//! is checked.
+//! One run, in its own process: starts the cluster and the clients, injects faults, and checks the
+//! history.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use chainfire_torture::check::{Replay, check, check_watches};
 use chainfire_torture::endpoints::Endpoints;
 use chainfire_torture::history::Outcome;
 use chainfire_torture::random::Rng;
-use chainfire_torture::run::{compare, first, leases, read_back};
+use chainfire_torture::run::{compare, initial_data, leases, read_back};
 use chainfire_torture::workload::Watchers;
 use chainfire_torture::world::World;
 use tokio::sync::oneshot;
@@ -23,14 +23,14 @@ use crate::plan::Plan;
 use crate::system::executor::Executor;
 use crate::system::machine::Machine;
 use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
-use crate::timeline::{self, abort, count, finding, say};
+use crate::timeline::{self, abort, count, finding, print_event};
 use crate::{archive, space};
 
-/// How often the nodes are looked at.
+/// How often the nodes are inspected.
 const STEP: Nanos = 10 * MILLISECOND;
 /// Clients work for at least this long.
 const DURATION: Nanos = 60 * SECOND;
-/// A healthy majority serves within this time, plus so many syncs and round trips.
+/// A healthy majority must serve within this time plus `PAUSE_STEPS` syncs and round trips.
 const PAUSE_MAX: Nanos = 10 * SECOND;
 const PAUSE_STEPS: u64 = 20;
 /// Plans with values of this size end with a full store.
@@ -53,13 +53,15 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     }
     let count = machines.len();
     scheduler::begin(Rng::new(rng.next()), machines);
-    plan.to_string().lines().for_each(|line| say("PLAN", line));
+    plan.to_string().lines().for_each(|line| print_event("PLAN", line));
     archive::start(rng.next());
     let (endpoints, members) = (endpoints(&plan), plan.members);
     let cluster = Cluster::new(Executor::new(count), endpoints.clone(), plan);
     let mut run = Run { cluster, probes: None, healthy_since: 0, compare_at: 0 };
     let started = run.complete("the first write", async move {
-        first::write(&endpoints, members, false, 0).await.map(|()| Watchers::start(&endpoints))
+        initial_data::write(&endpoints, members, false, 0)
+            .await
+            .map(|()| Watchers::start(&endpoints))
     });
     let watchers = started.unwrap_or_else(|error| abort("start", &error));
     let (probes, clients) = clients::start(&mut run.cluster, &mut rng);
@@ -82,7 +84,7 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     if run.cluster.plan.bulk_bytes >= FILL_FROM_BULK_BYTES {
         run.fill_and_empty(&mut rng);
     }
-    say("END", format_args!("packets {:016x}", run.cluster.executor.network.digest));
+    print_event("END", format_args!("packets {:016x}", run.cluster.executor.network.digest));
     timeline::end()
 }
 
@@ -108,7 +110,7 @@ impl Run {
 
     fn write_during_outage(&mut self, rng: &mut Rng) {
         self.heal_archive();
-        archive::go_away();
+        archive::begin_outage();
         let (client, end) = (self.client(), scheduler::now() + self.cluster.plan.outage);
         while scheduler::now() < end {
             let put = client.put("outage", rng.bytes(100_000)).timeout(Duration::from_secs(2));
@@ -210,12 +212,12 @@ impl Run {
         self.run_until(begun + DURATION);
         self.cluster.abandon_updates();
         self.until("the end of the faults", |cluster| {
-            (!cluster.has_passing_faults()).then_some(())
+            (!cluster.has_transient_faults()).then_some(())
         });
     }
 
-    /// Waits until the cluster serves beside the faults that never heal. They heal after all if they
-    /// leave no healthy majority.
+    /// Waits until the cluster serves despite the permanent faults. If they leave no healthy
+    /// majority, they are healed.
     fn recover(&mut self, probes: &Probes) {
         let mut since = scheduler::now();
         self.until("a write and its events", |cluster| {
@@ -229,7 +231,7 @@ impl Run {
         });
         if self.cluster.has_faults() {
             count("served beside a fault that never heals", 1);
-            say("HEAL", "all");
+            print_event("HEAL", "all");
             self.cluster.heal_all();
         }
     }
@@ -274,7 +276,7 @@ impl Run {
         });
         self.cluster.compare_hashes();
         let live: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
-        let (history, replay, told, differences) = self.complete("the history", async move {
+        let (history, replay, received, differences) = self.complete("the history", async move {
             let reader = endpoints.client(&live, 10_000, 3_000, true);
             let replay = match endpoints.world.no_history_reads {
                 true => Replay::from_seen(&history),
@@ -282,18 +284,19 @@ impl Run {
                     .await
                     .unwrap_or_else(|error| abort("read-back", &error)),
             };
-            let told = watchers.end(replay.last).await;
+            let received = watchers.end(replay.last).await;
             let differences = compare::nodes(&endpoints, &live, replay.last, 0).await;
-            (history, replay, told, differences)
+            (history, replay, received, differences)
         });
         let mut report =
             check(&world.names, &history, &world.leases.lock().expect("not poisoned"), &replay);
-        check_watches(&world.names, &replay, &told, &mut report);
+        check_watches(&world.names, &replay, &received, &mut report);
         for (kind, (_, texts)) in &report.violations {
             finding(kind, texts[0].replace('\n', " "));
         }
-        told.iter()
-            .filter_map(|told| told.ended.as_ref())
+        received
+            .iter()
+            .filter_map(|received| received.ended.as_ref())
             .for_each(|it| finding("watch-ended", it));
         differences.iter().for_each(|text| finding("different-states", text));
         world

@@ -1,5 +1,6 @@
-//! The end of a run: the store is filled until writes are refused, and deleting must lift the refusal.
-//! No fault is left by then, so a node that runs out of space and exits fails the run.
+//! The last phase of a run: the store is filled until it rejects writes, and a delete must make it
+//! writable again. All faults have healed by then, so a node that runs out of space and exits fails
+//! the run.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::timeline::{abort, count};
 const PREFIX: &str = "fill/";
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
-/// Puts keys whose tombstones outweigh their values. Returns whether that was refused for lack of space.
+/// Puts keys whose tombstones are larger than their values. Returns whether the write was rejected
+/// for lack of space.
 pub async fn add_keys(client: Client, mut rng: Rng) -> bool {
     let key_digits = *rng.one_of(&[200, 1_000, 1_900]);
     let puts: Vec<_> =

@@ -1,4 +1,4 @@
-//! What a run prints: its faults, the nodes' log lines, its findings and its counters.
+//! The output of a run: faults, the nodes' log lines, findings and counters.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display, Write as _};
@@ -12,16 +12,16 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::system::{SECOND, scheduler};
 
-/// Begins a line with a finding: `FINDING kind: text`.
+/// The prefix of a finding: `FINDING kind: text`.
 pub const FINDING: &str = "FINDING ";
-/// Begins a line with a counter: `COUNT number name`.
+/// The prefix of a counter: `COUNT number name`.
 pub const COUNT: &str = "COUNT ";
 /// The counter of simulated time.
 pub const SECONDS: &str = "simulated seconds";
 
 static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
-pub fn say(who: impl Display, text: impl Display) {
+pub fn print_event(who: impl Display, text: impl Display) {
     println!("{:9.4} {who:>5} {text}", scheduler::now() as f64 / SECOND as f64);
 }
 
@@ -84,9 +84,9 @@ impl<S: Subscriber> Layer<S> for Lines {
         }
         let (level, target) = (*event.metadata().level(), event.metadata().target());
         if level <= Level::INFO && target.starts_with("chainfire") {
-            // Some messages go on with values.
+            // Some messages end with values, which must not become part of the counter's name.
             count(&format!("log: {}", message.split([':', '{']).next().unwrap_or_default()), 1);
         }
-        say(format!("m{machine}"), format_args!("{level:5} {message}{fields}"));
+        print_event(format!("m{machine}"), format_args!("{level:5} {message}{fields}"));
     }
 }

@@ -1,14 +1,14 @@
-// A clock of our own for one process: another rate, and jumps.
+// Gives one process a clock that can run at another rate and jump.
 //
-// TORTURE_CLOCK names a file of `struct control`, which the harness writes and this reads at every
-// look at a clock. Without it nothing changes. The monotonic clock never goes back: the harness
-// moves the anchors along at each change.
+// TORTURE_CLOCK names a file that holds a `struct control`. The harness writes it, and this library
+// reads it on every clock call. Without the variable, the library does nothing. The monotonic clock
+// never goes back, because the harness advances the anchors at each change.
 //
 //   monotonic = fake_anchor + (real - real_anchor) * rate
 //   wall      = real wall + (monotonic - real monotonic) + wall_offset
 //
-// Waits are scaled too, so that the process as a whole lives at its own rate: relative ones by the
-// rate, the absolute ones of futexes through the inverse of the function above.
+// Timeouts are scaled too, so that the whole process runs at the same rate. Relative timeouts are
+// divided by the rate. Absolute futex deadlines go through the inverse of the function above.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -39,7 +39,7 @@ typedef int (*epoll_wait_fn)(int, struct epoll_event *, int, int);
 typedef int (*epoll_pwait_fn)(int, struct epoll_event *, int, int, const sigset_t *);
 typedef int (*clock_nanosleep_fn)(clockid_t, int, const struct timespec *, struct timespec *);
 
-// Looked up at the first use: others look at clocks before our constructor runs.
+// Resolved on first use, because other libraries read clocks before this one's constructor runs.
 static clock_gettime_fn real_clock_gettime(void) {
     static clock_gettime_fn found;
     if (!found)
@@ -105,7 +105,7 @@ int clock_gettime(clockid_t id, struct timespec *result) {
     return status;
 }
 
-// A wait that ends at `fake` by the process's clock ends at this time by the real one.
+// Converts a deadline on the process's clock to the real clock.
 static int64_t real_time_of(int64_t fake) {
     struct control c = read_control();
     double ns = (double)(fake - c.fake_anchor_ns) / c.rate;

@@ -1,12 +1,12 @@
-// A disk that forgets what was never synced.
+// Records an undo log of disk writes, so that the harness can drop those that were never synced.
 //
-// TORTURE_DISK names a node's data directory and TORTURE_DISK_LOG the file in which this notes
-// what must be done to take every write back; beside it, `LOG.N` are hard links to files that were
-// unlinked or replaced. Before a write of a file in the directory its old blocks are noted; what
-// was synced since is noted too. When the harness cuts the power it kills the process and takes
-// back a choice of what had not been synced (src/cluster/unsynced.rs, which reads this log).
+// TORTURE_DISK names a node's data directory, and TORTURE_DISK_LOG the undo log. The files `LOG.N`
+// next to the log are hard links to files that were unlinked or replaced. Before each write to a
+// file in the directory, the old blocks are logged. Each sync is logged too. To simulate a power
+// failure, the harness kills the process and undoes a subset of the unsynced changes (see
+// src/cluster/unsynced.rs, which reads the log).
 //
-// With TORTURE_DISK_LIES=1 syncs return at once and are not noted: nothing is ever safe.
+// With TORTURE_DISK_LIES=1, syncs return at once and are not logged, so nothing is ever durable.
 //
 // TORTURE_DISK_SLOW names a file. While it exists, every sync and every synchronous write takes
 // as many seconds longer as the file has bytes. This does not need TORTURE_DISK.
@@ -32,10 +32,10 @@
 #define BLOCK 4096
 
 enum kind {
-    WRITTEN = 1,   // offset, size (the file's before), data: the old blocks
-    TRUNCATED = 2, // offset (the new size), size (the file's before), data: what was cut
-    WRITE_SYNCED = 3, // offset: where in this log the write's own record is
-    FILE_SYNCED = 4,  // offset: records of the file before it in this log are safe
+    WRITTEN = 1,   // offset, size (the old file size), data: the old blocks
+    TRUNCATED = 2, // offset (the new size), size (the old size), data: the removed bytes
+    WRITE_SYNCED = 3, // offset: the log offset of the write's record
+    FILE_SYNCED = 4,  // offset: the file's records before this log offset are durable
     CREATED = 5,      // path
     RENAMED = 6,      // path, data: the other path; size: number of the link, 0 = none
     UNLINKED = 7,     // path; size: number of the link
@@ -100,7 +100,7 @@ __attribute__((constructor(102))) static void start(void) {
         abort();
 }
 
-// Notes a record before what it tells of happens; where in the log it is.
+// Appends a record and returns its offset in the log.
 static uint64_t note(enum kind kind, uint64_t inode, uint64_t offset, uint64_t size,
                      const char *path, const void *data, size_t data_bytes) {
     size_t path_bytes = path ? strlen(path) : 0;
@@ -138,10 +138,10 @@ static int inside(const char *path) {
            (path[directory_bytes] == '/' || path[directory_bytes] == 0);
 }
 
-// The directory itself is an entry of one that is not watched.
+// Excludes the directory itself, which is an entry of a directory that is not tracked.
 static int below(const char *path) { return inside(path) && path[directory_bytes] == '/'; }
 
-// The path of an open file, when it is in the directory.
+// Stores the path of an open file, and returns whether it is in the directory.
 static int path_of(int fd, char *path) {
     char name[64];
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
@@ -152,7 +152,7 @@ static int path_of(int fd, char *path) {
     return inside(path);
 }
 
-// Whether writes of this file are noted.
+// Returns whether writes to this file are logged.
 static int watched(int fd, struct stat *status) {
     char path[PATH_MAX];
     int saved = errno;
@@ -162,7 +162,7 @@ static int watched(int fd, struct stat *status) {
     return yes;
 }
 
-// Reads what lies in a range of a file, which may be open for writing only.
+// Reads a range of a file. Reopens the file, because `fd` may be write-only.
 static size_t old_bytes(int fd, uint64_t from, uint64_t to, char **data) {
     char name[64];
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
@@ -186,7 +186,7 @@ static uint64_t before_write(int fd, const struct stat *status, uint64_t offset,
     uint64_t size = (uint64_t)status->st_size;
     uint64_t from = offset / BLOCK * BLOCK;
     uint64_t to = (offset + length + BLOCK - 1) / BLOCK * BLOCK;
-    // The record says how much was written over, also where nothing was: old blocks, then zeros.
+    // The record covers the whole written range: the old blocks, then zeros beyond the old end.
     char *data = NULL;
     size_t there = from < size ? old_bytes(fd, from, to < size ? to : size, &data) : 0;
     char *whole = calloc(1, to - from);
@@ -287,7 +287,7 @@ static int synced(int fd, int (*sync)(int)) {
     if (lies)
         return 0;
     uint64_t end = log_end();
-    // The harness takes back what is not noted as synced; waiting for the real disk adds nothing.
+    // The harness decides from the log alone what is durable, so the real sync is skipped.
     enum kind kind = S_ISDIR(status.st_mode) ? DIRECTORY_SYNCED : FILE_SYNCED;
     note(kind, status.st_ino, end, 0, path, NULL, 0);
     return 0;

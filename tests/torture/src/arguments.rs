@@ -2,25 +2,25 @@
 
 use std::path::PathBuf;
 
-/// Wrong on purpose, in the clients: the checks must find each.
+/// A bug planted in the clients. The checks must detect each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientFault {
     /// A local read that claims to be linearizable.
     StaleRead,
-    /// An unknown put is sent again as a new request.
+    /// A put with an unknown outcome is sent again as a new request.
     Resend,
-    /// A sum put together from two reads.
+    /// A sum is computed from two separate reads.
     SplitRead,
-    /// What a lock protects is written without its guard.
+    /// The key that a lock protects is written without the lock's guard.
     Unguarded,
 }
 
-/// Wrong on purpose, below the nodes.
+/// A data loss planted in the nodes' disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// A majority's directories go back to what they were a moment ago.
+    /// The data directories of a majority are rolled back by a few seconds.
     Rollback,
-    /// Every sync returns before anything is on the disk, and then the power goes.
+    /// Every sync returns before the data is durable, and then the power fails.
     NoSync,
 }
 
@@ -29,9 +29,9 @@ pub struct Arguments {
     pub command: String,
     pub seed: u64,
     pub seconds: u64,
-    /// How many, where a command counts.
+    /// The number of runs, flips, rounds or clients, depending on the command.
     pub count: u64,
-    /// How much `small-disks` writes.
+    /// The number of MiB that `small-disks` writes.
     pub mib: u64,
     /// The one row of `lasting` to run.
     pub only: Option<String>,
@@ -42,13 +42,13 @@ pub struct Arguments {
     pub workload: String,
     pub client_fault: Option<ClientFault>,
     pub disk_fault: Option<DiskFault>,
-    /// A fault that the binary was built with: `CHAINFIRE_PLANTED_FAULT` of every node.
+    /// A bug compiled into the binary, which every node enables through `CHAINFIRE_PLANTED_FAULT`.
     pub planted: Option<String>,
-    /// Falsify the recorded history and see that each falsification is flagged.
+    /// Mutate the recorded history and verify that the checks flag each mutation.
     pub mutate: bool,
     /// Keep logs and data.
     pub keep: bool,
-    /// Per cent of the usual rate of requests.
+    /// The request rate, as a percentage of the default.
     pub load: u64,
     /// Print faults as they happen.
     pub trace: bool,
@@ -136,7 +136,7 @@ impl Arguments {
         Ok(())
     }
 
-    /// Whether a workload is asked for.
+    /// Returns whether a workload is selected.
     pub fn wants(&self, workload: &str) -> bool {
         self.workload == "all" || self.workload == workload
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use chainfire::Client;
 use chainfire::auth::Credentials;
 
-use crate::world::Shared;
+use crate::world::SharedWorld;
 
 #[derive(Clone)]
 pub struct Endpoints {
-    pub world: Shared,
+    pub world: SharedWorld,
     /// The client address of each slot.
     pub addresses: Vec<String>,
     pub credentials: Credentials,

@@ -101,7 +101,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// Turns to the next endpoint, after a failure.
+    /// Switches to the next endpoint after a failure.
     pub async fn fail_over(&mut self) {
         sleep(RETRY_AFTER).await;
         self.current = (self.current + 1) % self.endpoints.len();
@@ -137,7 +137,7 @@ impl Etcd {
 
     /// Sends a further renewal.
     pub fn renew(requests: &UnboundedSender<LeaseKeepAliveRequest>, id: i64) {
-        // A stream that has ended says so where it is read.
+        // If the stream has ended, the reader sees the error.
         let _ = requests.send(LeaseKeepAliveRequest { id });
     }
 

@@ -1,25 +1,26 @@
-//! A torture harness: real nodes, real clients, faults, and checks of what the clients saw.
+//! A fault injection harness. It runs real nodes and clients, and checks the clients' history.
 //!
-//! - `arguments`, `system`, `random`: the command line, the system's calls, the seed
+//! - `arguments`, `system`, `random`: the command line, system calls, seeded randomness
 //! - `cluster`, `network`: nodes as processes; their disks, clocks and links
-//! - `workload`, `history`, `world`, `endpoints`: the clients and what they note
+//! - `workload`, `history`, `world`, `endpoints`: the clients and the history that they record
 //! - `nemesis`: the faults
-//! - `check`: what must be true of what was noted; `mutate`: that the checks can fail
-//! - `flips`: single-bit flips, counted by what became of them
+//! - `check`: the checks of that history; `mutate`: shows that the checks can fail
+//! - `flips`: single-bit flips, counted by outcome
 //! - `run`: one run from start to verdict; `mix`: many in turn
 //! - `lasting`: faults that never heal; `small_disks`, `soak`: long runs; `etcd`: their gRPC client
-//! - `planted`: faults that a binary was built with are found; `replicated_clock`: watched
-//! - `sessions`, `rival`: two questions asked apart
+//! - `planted`: detection of planted bugs; `replicated_clock`: checks the rate of replicated time
+//! - `sessions`: deduplication of retries; `etcd_baseline`: latency and outage figures for etcd
 //!
 //! `tests/simulation` uses the clients and the checks too.
 //!
-//! A run that panics is a failed run: `unwrap` and `expect` are welcome here.
+//! A panic fails the run, so `unwrap` and `expect` are allowed here.
 
 pub mod arguments;
 pub mod check;
 pub mod cluster;
 pub mod endpoints;
 pub mod etcd;
+pub mod etcd_baseline;
 pub mod flips;
 pub mod history;
 pub mod lasting;
@@ -30,7 +31,6 @@ pub mod network;
 pub mod planted;
 pub mod random;
 pub mod replicated_clock;
-pub mod rival;
 pub mod run;
 pub mod sessions;
 pub mod small_disks;

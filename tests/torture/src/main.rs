@@ -6,26 +6,26 @@ use std::time::Duration;
 use chainfire_torture::arguments::Arguments;
 use chainfire_torture::nemesis::{self, Nemesis};
 use chainfire_torture::{
-    flips, lasting, mix, planted, rival, run, sessions, small_disks, soak, system,
+    etcd_baseline, flips, lasting, mix, planted, run, sessions, small_disks, soak, system,
 };
 
-/// Something was found.
-const FOUND: u8 = 1;
-/// It could not be run.
-const CANNOT: u8 = 2;
+/// The exit code if a check failed.
+const FINDINGS: u8 = 1;
+/// The exit code if the run could not be carried out.
+const CANNOT_RUN: u8 = 2;
 
 fn main() -> ExitCode {
     match Arguments::parse(std::env::args().skip(1)).and_then(|arguments| command(&arguments)) {
         Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => FOUND.into(),
+        Ok(false) => FINDINGS.into(),
         Err(error) => {
             eprintln!("torture: {error}");
-            CANNOT.into()
+            CANNOT_RUN.into()
         }
     }
 }
 
-/// Does what the command line says; whether all is well.
+/// Runs the command and returns whether it passed.
 fn command(arguments: &Arguments) -> Result<bool, String> {
     match arguments.command.as_str() {
         "list" => {
@@ -49,7 +49,7 @@ fn command(arguments: &Arguments) -> Result<bool, String> {
         "lasting" => in_runtime(lasting::run_one(arguments)),
         "small-disks" => in_runtime(small_disks::run(arguments)),
         "soak" => in_runtime(soak::run(arguments)),
-        "etcd" => rival::run(),
+        "etcd" => etcd_baseline::run(),
         "sessions" => in_runtime(sessions::through_protocol(arguments)),
         "sessions-client" => in_runtime(sessions::through_client(arguments)),
         name => {
@@ -59,14 +59,14 @@ fn command(arguments: &Arguments) -> Result<bool, String> {
     }
 }
 
-/// Isolates this process, or says what is missing.
+/// Moves this process into private namespaces, and fails if a required tool or device is missing.
 fn prepare() -> Result<(), String> {
     system::isolate()?;
     let missing = system::missing();
     if missing.is_empty() { Ok(()) } else { Err(format!("missing: {}", missing.join("; "))) }
 }
 
-/// One nemesis from start to verdict; whether nothing was found.
+/// Runs one nemesis and returns whether there were no findings.
 fn run_one(arguments: &Arguments, nemesis: &Nemesis) -> Result<bool, String> {
     let verdict = in_runtime(run::run(arguments, nemesis))?;
     Ok(verdict.good())

@@ -1,4 +1,4 @@
-//! A given number of nemeses in turn. The plan is drawn from the seed and printed first.
+//! Runs a number of nemeses in turn. The plan is drawn from the seed and printed first.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -16,7 +16,7 @@ pub struct Planned {
     pub seed: u64,
 }
 
-/// Every nemesis of the mix, in an order that the seed chooses, again and again.
+/// Returns `--count` runs. Each round has every mixed nemesis once, in a random order.
 pub fn plan(arguments: &Arguments) -> Vec<Planned> {
     let mut rng = Rng::stream(arguments.seed, Stream::Plan, 0);
     let runs = arguments.count.max(1);
@@ -37,8 +37,8 @@ pub fn print(plan: &[Planned]) {
     }
 }
 
-/// Runs the plan; whether nothing was found. Each run is a process of its own: what one leaves behind,
-/// in threads, devices or memory, is gone before the next begins.
+/// Runs the plan and returns whether there were no findings. Each run has its own process, so that
+/// its threads, devices and memory are gone before the next begins.
 pub fn run(arguments: &Arguments) -> Result<bool, String> {
     let plan = plan(arguments);
     print(&plan);
@@ -59,7 +59,7 @@ pub fn run(arguments: &Arguments) -> Result<bool, String> {
             .spawn()
             .map_err(|error| format!("{}: {error}", program.display()))?;
         let printed = BufReader::new(run.stdout.take().expect("it is piped"));
-        let findings = pass_on(printed.lines().map_while(Result::ok));
+        let findings = print_and_collect(printed.lines().map_while(Result::ok));
         let status = run.wait().map_err(|error| error.to_string())?;
         if !status.success() {
             let again = format!("torture {name} --seed {seed} --seconds {seconds} ({status})");
@@ -74,9 +74,9 @@ pub fn run(arguments: &Arguments) -> Result<bool, String> {
     Ok(found.is_empty())
 }
 
-/// Prints the lines of a run. Returns those that say what was found: the reader of a long log begins at
-/// its end.
-fn pass_on(lines: impl Iterator<Item = String>) -> Vec<String> {
+/// Prints the lines of a run and returns its findings. They are repeated at the end, where the
+/// reader of a long log starts.
+fn print_and_collect(lines: impl Iterator<Item = String>) -> Vec<String> {
     let mut findings = vec![];
     let mut within = false;
     for line in lines {
@@ -94,14 +94,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_found_is_told_again_at_the_end() {
+    fn findings_are_collected_with_their_detail_lines() {
         let run = "RUN x\n     OK\n  !! lost write (2)\n     key 1\n     key 2\n  !! ended\n  other\n     5";
-        let found = pass_on(run.lines().map(str::to_owned));
+        let found = print_and_collect(run.lines().map(str::to_owned));
         assert_eq!(found, ["  !! lost write (2)", "     key 1", "     key 2", "  !! ended"]);
     }
 
     #[test]
-    fn a_seed_repeats_a_plan() {
+    fn a_seed_determines_the_plan() {
         let given = |seed: &str| {
             let words = ["mix", "--seed", seed, "--count", "160"].map(str::to_owned);
             let plan = plan(&Arguments::parse(words.into_iter()).unwrap());

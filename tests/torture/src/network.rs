@@ -1,8 +1,9 @@
-//! A switch in user space: every node has a network namespace with one TUN device, whose other
-//! end is here. Each directed link can be blocked, lossy, slow, thin, or send twice; and a link
-//! may be stuck for some connections only.
+//! A user-space network switch. Every node has a network namespace with one TUN device, whose other
+//! end is here. Each directed link can block, drop, delay, throttle or duplicate packets, and can
+//! block only some connections.
 //!
-//! The kernel of a build machine often has no `netem`, and this knows its own seed.
+//! This replaces `netem`, which the kernels of build machines often lack, and takes its randomness
+//! from the run's seed.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -24,24 +25,24 @@ const PROTOCOL_TCP: u8 = 6;
 /// A thin link drops the packets that would wait longer than this.
 const QUEUE_MAX: Duration = Duration::from_millis(200);
 
-/// What happens on the way from one to another.
+/// The behaviour of one direction of a link.
 #[derive(Clone, Copy, Default, Debug, PartialEq)]
 pub struct Link {
     pub block: bool,
-    /// Of 1000 packets.
+    /// Dropped packets per 1,000.
     pub loss: u32,
-    /// Of 1000 packets.
+    /// Duplicated packets per 1,000.
     pub duplicate: u32,
     pub delay_us: u32,
     pub jitter_us: u32,
     /// 0 = unlimited. A limited link ignores `duplicate` and the delays.
     pub bytes_per_second: u32,
-    /// Of TCP connections those whose port is `stuck` modulo `STUCK_OF` get nothing through: one
-    /// lane of two peers hangs, the others go on.
+    /// Blocks the TCP connections whose ephemeral port equals this modulo `STUCK_OF`. One lane
+    /// between two peers then hangs while the others work.
     pub stuck: Option<u16>,
 }
 
-/// Connections are told apart by their ephemeral port modulo this.
+/// Connections are grouped by their ephemeral port modulo this.
 pub const STUCK_OF: u16 = 3;
 
 pub const BLOCK: Link = Link {
@@ -66,7 +67,7 @@ impl Link {
     }
 }
 
-/// The higher port of a TCP packet: that of whoever dialled.
+/// Returns the higher port of a TCP packet, which is that of the connecting side.
 fn ephemeral_port(packet: &[u8]) -> u16 {
     let head = usize::from(packet[0] & 15) * 4;
     if packet[9] != PROTOCOL_TCP || packet.len() < head + 4 {
@@ -77,30 +78,30 @@ fn ephemeral_port(packet: &[u8]) -> u16 {
 }
 
 #[derive(PartialEq, Eq)]
-struct Late {
+struct DelayedPacket {
     at: Reverse<Instant>,
     to: usize,
     packet: Vec<u8>,
 }
 
-impl Ord for Late {
+impl Ord for DelayedPacket {
     fn cmp(&self, other: &Self) -> Ordering {
         self.at.cmp(&other.at)
     }
 }
 
-impl PartialOrd for Late {
+impl PartialOrd for DelayedPacket {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 pub struct Network {
-    /// `links[from][to]`; the last one is the clients'.
+    /// Indexed as `links[from][to]`. The last index is the clients'.
     links: RwLock<Vec<Vec<Link>>>,
     devices: Vec<File>,
     namespaces: Vec<File>,
-    late: Mutex<BinaryHeap<Late>>,
+    late: Mutex<BinaryHeap<DelayedPacket>>,
     wake: Condvar,
     pub packets: AtomicU64,
     pub dropped: AtomicU64,
@@ -164,7 +165,7 @@ impl Network {
         self.devices.len() - 1
     }
 
-    /// Who a packet is for.
+    /// Returns the index of a packet's destination.
     fn destination(&self, packet: &[u8]) -> Option<usize> {
         if packet.len() < 20 || packet[0] >> 4 != 4 || packet[16..19] != NET {
             return None;
@@ -218,7 +219,11 @@ impl Network {
     }
 
     fn send_at(&self, at: Instant, to: usize, packet: &[u8]) {
-        self.late.lock().unwrap().push(Late { at: Reverse(at), to, packet: packet.to_vec() });
+        self.late.lock().unwrap().push(DelayedPacket {
+            at: Reverse(at),
+            to,
+            packet: packet.to_vec(),
+        });
         self.wake.notify_one();
     }
 
@@ -262,7 +267,7 @@ impl Network {
         self.set_both(a, b, BLOCK);
     }
 
-    /// Cuts a node from the others below `nodes`.
+    /// Cuts the links between `node` and every other index below `nodes`.
     pub fn isolate(&self, node: usize, nodes: usize) {
         for other in (0..nodes).filter(|other| *other != node) {
             self.cut(node, other);

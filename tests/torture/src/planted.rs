@@ -1,5 +1,5 @@
-//! Faults that the binary was built with: each is found within a stated number of runs, and the
-//! same seeds without it find nothing.
+//! Checks that each planted bug is detected within a given number of runs, and that the same seeds
+//! pass without it.
 
 use crate::arguments::Arguments;
 use crate::flips;
@@ -8,59 +8,61 @@ use crate::random::{Rng, Stream};
 use crate::run;
 use crate::sessions;
 
-/// What finds a fault.
+/// The test that detects a planted bug.
 #[derive(Clone, Copy, Debug)]
-enum How {
-    /// A nemesis, for so many seconds.
+enum Detector {
+    /// A nemesis and its duration in seconds.
     Nemesis(&'static str, u64),
-    /// So many flips in the state.
+    /// This many bit flips in the state.
     Flips(u64),
-    /// A retry after so many other clients wrote: one user's sessions, and some more.
+    /// A retry after this many other clients have written, which is more than one user's session
+    /// limit.
     Sessions(u64),
 }
 
-struct Hunt {
+struct PlantedBug {
     fault: &'static str,
-    how: How,
-    /// Runs within which it must be found.
+    how: Detector,
+    /// The number of runs within which it must be detected.
     runs_max: u64,
 }
 
-/// Faults of `src/failpoint/planted.rs` in the crate. `tests/simulation` finds the others.
-const ALL: [Hunt; 6] = [
-    Hunt { fault: "stale-read-index", how: How::Nemesis("none", 4), runs_max: 2 },
-    Hunt { fault: "dropped-journal-tail", how: How::Nemesis("tail", 8), runs_max: 4 },
-    Hunt { fault: "no-checksum", how: How::Flips(12), runs_max: 3 },
-    Hunt { fault: "session-evicted", how: How::Sessions(16_800), runs_max: 1 },
-    Hunt { fault: "clock-runs-on", how: How::Nemesis("clock-jump", 10), runs_max: 3 },
-    Hunt { fault: "lease-ends-early", how: How::Nemesis("freeze-all", 12), runs_max: 3 },
+/// Bugs from `src/failpoint/planted.rs` in the main crate. `tests/simulation` detects the others.
+const ALL: [PlantedBug; 6] = [
+    PlantedBug { fault: "stale-read-index", how: Detector::Nemesis("none", 4), runs_max: 2 },
+    PlantedBug { fault: "dropped-journal-tail", how: Detector::Nemesis("tail", 8), runs_max: 4 },
+    PlantedBug { fault: "no-checksum", how: Detector::Flips(12), runs_max: 3 },
+    PlantedBug { fault: "session-evicted", how: Detector::Sessions(16_800), runs_max: 1 },
+    PlantedBug { fault: "clock-runs-on", how: Detector::Nemesis("clock-jump", 10), runs_max: 3 },
+    PlantedBug { fault: "lease-ends-early", how: Detector::Nemesis("freeze-all", 12), runs_max: 3 },
 ];
 
-/// Hunts every fault, or the one of `--fault`; whether each was found and nothing else was.
+/// Tests every planted bug, or the one in `--fault`. Returns whether each was detected and the
+/// control runs passed.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     let mut failures = vec![];
-    for (number, hunt) in ALL.iter().enumerate() {
-        if arguments.planted.as_deref().is_some_and(|fault| fault != hunt.fault) {
+    for (number, bug) in ALL.iter().enumerate() {
+        if arguments.planted.as_deref().is_some_and(|fault| fault != bug.fault) {
             continue;
         }
         let mut rng = Rng::stream(arguments.seed, Stream::Plan, 1 + number as u64);
         let mut seeds = vec![];
         let mut found = false;
-        while !found && (seeds.len() as u64) < hunt.runs_max {
+        while !found && (seeds.len() as u64) < bug.runs_max {
             let seed = rng.next() >> 32;
             seeds.push(seed);
-            found = !is_safe(arguments, hunt, seed, Some(hunt.fault)).await?;
+            found = !is_safe(arguments, bug, seed, Some(bug.fault)).await?;
         }
         let runs = seeds.len();
-        println!("PLANTED {} found {found} within {runs} of {} runs", hunt.fault, hunt.runs_max);
+        println!("PLANTED {} found {found} within {runs} of {} runs", bug.fault, bug.runs_max);
         if !found {
-            failures.push(format!("{} was not found", hunt.fault));
+            failures.push(format!("{} was not found", bug.fault));
         }
         for seed in seeds {
-            let safe = is_safe(arguments, hunt, seed, None).await?;
-            println!("PLANTED without {} seed {seed} safe {safe}", hunt.fault);
+            let safe = is_safe(arguments, bug, seed, None).await?;
+            println!("PLANTED without {} seed {seed} safe {safe}", bug.fault);
             if !safe {
-                failures.push(format!("{:?} --seed {seed} finds something by itself", hunt.how));
+                failures.push(format!("{:?} --seed {seed} finds something by itself", bug.how));
             }
         }
     }
@@ -68,28 +70,28 @@ pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     Ok(failures.is_empty())
 }
 
-/// One run; whether every promise to clients was kept.
+/// Runs one test and returns whether no safety guarantee was violated.
 async fn is_safe(
     arguments: &Arguments,
-    hunt: &Hunt,
+    bug: &PlantedBug,
     seed: u64,
     fault: Option<&str>,
 ) -> Result<bool, String> {
     let mut one = arguments.clone();
     one.seed = seed;
     one.planted = fault.map(str::to_owned);
-    match hunt.how {
-        How::Nemesis(name, seconds) => {
+    match bug.how {
+        Detector::Nemesis(name, seconds) => {
             one.command = name.into();
             one.seconds = seconds;
             let nemesis = Nemesis::named(name).ok_or(format!("no nemesis {name}"))?;
             Ok(run::run(&one, nemesis).await?.safe())
         }
-        How::Sessions(count) => {
+        Detector::Sessions(count) => {
             one.count = count;
             sessions::through_protocol(&one).await
         }
-        How::Flips(count) => {
+        Detector::Flips(count) => {
             one.count = count;
             let trials = flips::trials(&one, &[FileKind::State]).await?;
             Ok(!trials.iter().any(flips::Trial::is_wrong))

@@ -1,9 +1,9 @@
-//! The choices of a run: splitmix64 from a printed seed.
+//! Seeded random numbers (splitmix64).
 
-/// Names of independent streams of one seed.
+/// The independent random streams of one seed.
 #[derive(Clone, Copy)]
 pub enum Stream {
-    Crew = 1,
+    Clients = 1,
     Network = 2,
     Strikes = 3,
     Plan = 4,
@@ -12,7 +12,7 @@ pub enum Stream {
     Flips = 7,
 }
 
-/// A stream of choices.
+/// A random number generator.
 #[derive(Clone)]
 pub struct Rng(u64);
 
@@ -21,8 +21,8 @@ impl Rng {
         Self(seed)
     }
 
-    /// The `number`-th stream of a kind: what one takes leaves the others as they are, so that a
-    /// choice depends on the seed and on nothing that happened in the run.
+    /// Returns the `number`-th stream of a kind. Streams are independent, so a choice depends only
+    /// on the seed and not on what happened earlier in the run.
     pub fn stream(seed: u64, stream: Stream, number: u64) -> Self {
         let mut rng = Self(seed ^ (stream as u64).wrapping_mul(0xD6E8_FEB8_6659_FD93));
         let mixed = rng.next() ^ number.wrapping_mul(0xA076_1D64_78BD_642F);
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_repeats_and_does_not_depend_on_what_others_took() {
+    fn streams_are_reproducible_and_independent() {
         let first: Vec<u64> = {
             let mut rng = Rng::stream(7, Stream::Strikes, 3);
             (0..5).map(|_| rng.next()).collect()
@@ -92,6 +92,6 @@ mod tests {
         let mut again = Rng::stream(7, Stream::Strikes, 3);
         assert_eq!(first, (0..5).map(|_| again.next()).collect::<Vec<_>>());
         assert_ne!(first[0], Rng::stream(8, Stream::Strikes, 3).next());
-        assert_ne!(first[0], Rng::stream(7, Stream::Crew, 3).next());
+        assert_ne!(first[0], Rng::stream(7, Stream::Clients, 3).next());
     }
 }

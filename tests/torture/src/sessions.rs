@@ -1,9 +1,9 @@
-//! Is a retry still recognised when very many other clients wrote meanwhile?
+//! Checks that a retry is still deduplicated after many other clients have written.
 //!
-//! One client's first write is applied and its answer is lost. Then `--count` other clients write
-//! once each, as commands of a shell do. Then the first client sends its write again, under the
-//! same request id, as the client library does until its timeout. It must be told the first
-//! answer, or that the outcome is unknown; it must not be applied again.
+//! One client's first write is applied, but the response is lost. Then `--count` other clients
+//! write once each, as shell commands do. The first client then retries under the same request ID,
+//! as the client library does until its timeout. It must receive the original response or an
+//! unknown outcome. The write must not be applied again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,13 +25,13 @@ const FIRST_CLIENT: u128 = 7;
 const FIRST_OTHER: u128 = 1_000;
 const PROXY: &str = "127.0.0.1:25000";
 
-/// The first client's write is this much older than the others': some heartbeats.
+/// The delay between the first client's write and the others. It spans several heartbeats.
 const LATER: Duration = Duration::from_millis(500);
 
-/// How long a client may send its write again.
+/// How long a client may retry its write.
 const WINDOW_MS: u64 = 600_000;
 
-/// The one write of a client that began when the connection was made.
+/// Sends the only write of client `id`, whose session began when the connection was opened.
 async fn write(connection: &StoreConnection, id: u128, key: &str) -> Result<u64, String> {
     let request_id = RequestId {
         client: ClientId(id),
@@ -50,7 +50,7 @@ async fn write(connection: &StoreConnection, id: u128, key: &str) -> Result<u64,
     }
 }
 
-/// A cluster of one node.
+/// Starts a single-node cluster.
 fn one_node(arguments: &Arguments) -> Result<Cluster, String> {
     let machines = Machines::plain(1, 1);
     let world = World::new(1, None, false);
@@ -70,7 +70,7 @@ async fn connect(c: &Cluster) -> Arc<StoreConnection> {
     }
 }
 
-/// Very many clients write once each.
+/// Sends one write from each of `count` new clients.
 async fn flood(connection: &Arc<StoreConnection>, count: u64) {
     let begun = Instant::now();
     let next = Arc::new(AtomicU64::new(1));
@@ -83,7 +83,8 @@ async fn flood(connection: &Arc<StoreConnection>, count: u64) {
                 if n > count {
                     return;
                 }
-                // A full table may refuse; the flood is what it lets in.
+                // A full session table may reject the write. Give up on this client after a few
+                // retries.
                 for _ in 0..20 {
                     let key = format!("other/{}", n % 100);
                     if write(&connection, FIRST_OTHER + u128::from(n), &key).await.is_ok() {
@@ -100,7 +101,7 @@ async fn flood(connection: &Arc<StoreConnection>, count: u64) {
     println!("{count} other clients wrote once each in {:.1?}", begun.elapsed());
 }
 
-/// Through the protocol itself. Whether it was applied once.
+/// Runs the test with raw RPCs. Returns whether the write was applied once.
 pub async fn through_protocol(arguments: &Arguments) -> Result<bool, String> {
     let c = one_node(arguments)?;
     let connection = connect(&c).await;
@@ -112,7 +113,8 @@ pub async fn through_protocol(arguments: &Arguments) -> Result<bool, String> {
     };
     let again = write(&connection, FIRST_CLIENT, "order").await;
     println!("first write: revision {first}; sent again at once: {again:?}");
-    // Replicated time moves once a heartbeat: what is written within one is of one age.
+    // Replicated time advances once per heartbeat, so writes within one heartbeat have the same
+    // age.
     tokio::time::sleep(LATER).await;
     flood(&connection, arguments.count).await;
     let again = write(&connection, FIRST_CLIENT, "order").await;
@@ -123,8 +125,8 @@ pub async fn through_protocol(arguments: &Arguments) -> Result<bool, String> {
     Ok(!twice)
 }
 
-/// Through the client library: a proxy swallows the answers of its first connection; the client
-/// sends the write again by itself, and tells its caller one revision.
+/// Runs the test with the client library. A proxy drops the responses on the first connection, so
+/// the client retries by itself. Returns whether the write was applied once.
 pub async fn through_client(arguments: &Arguments) -> Result<bool, String> {
     let c = one_node(arguments)?;
     let swallow = Arc::new(AtomicBool::new(false));
@@ -170,14 +172,15 @@ pub async fn through_client(arguments: &Arguments) -> Result<bool, String> {
     Ok(version == 1)
 }
 
-/// Passes connections on; while it swallows, answers vanish, and the connection is as good as dead.
+/// Forwards connections. Once a response is dropped because `swallow` is set, all later responses
+/// on that connection are dropped too.
 async fn proxy(listener: TcpListener, to: String, swallow: Arc<AtomicBool>) {
     while let Ok((near, _)) = listener.accept().await {
         let Ok(far) = TcpStream::connect(&to).await else { continue };
         let (mut near_read, mut near_write) = near.into_split();
         let (mut far_read, mut far_write) = far.into_split();
         tokio::spawn(async move {
-            // Its end is seen by the other side.
+            // The other task notices when the connection closes.
             let _ = tokio::io::copy(&mut near_read, &mut far_write).await;
         });
         let swallow = Arc::clone(&swallow);
@@ -197,6 +200,6 @@ async fn proxy(listener: TcpListener, to: String, swallow: Arc<AtomicBool>) {
 
 fn finish(mut c: Cluster) {
     c.stop_all();
-    // Leftovers in a temporary directory are no finding.
+    // A failure to clean up the temporary directory is not a finding.
     let _ = std::fs::remove_dir_all(&c.root);
 }

@@ -1,6 +1,6 @@
-//! Three nodes with default settings on disks of 1 GiB take many times that in overwrites of 16 MB
-//! of live data. No node may exit, and no write may fail. Before that, smaller disks are filled with
-//! long keys and emptied again.
+//! Overwrites 16 MB of live data on three nodes with default settings, until many times the size of
+//! their 1 GiB disks is written. No node may exit, and no write may fail. Before that, smaller
+//! disks are filled with long keys and emptied again.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ const KEYS: u64 = 1_000;
 const VALUE_BYTES: usize = 16 * 1_024;
 const PUTS_PER_MIB: u64 = (1 << 20) / VALUE_BYTES as u64;
 const WRITERS: u64 = 32;
-/// A line is printed after each such amount.
+/// A progress line is printed each time this much has been written.
 const ROUND_MIB: u64 = 1_024;
 const SAMPLE_EVERY_MS: u64 = 100;
 
@@ -27,7 +27,7 @@ const FILLED_DISK_MIB: u64 = 128;
 /// How long writes may be refused after the delete.
 const RESUME_MAX: Duration = Duration::from_secs(30);
 
-/// Returns whether all went well.
+/// Returns whether the test passed.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
@@ -37,7 +37,8 @@ pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     Ok(c.finish(false) && overwrite_all(arguments).await?)
 }
 
-/// Tombstones outweigh values of one byte, and random keys make each flush copy most pages.
+/// Fills the disks and deletes everything. Tombstones are larger than the one-byte values, and
+/// random keys make each flush copy most pages.
 async fn fill_and_empty(c: &mut Cluster, seed: u64) -> Result<(), String> {
     c.bootstrap().await?;
     let (client, mut rng) = (c.client_of_all(60_000, 5_000, true), Rng::new(seed));
@@ -64,7 +65,7 @@ async fn fill_and_empty(c: &mut Cluster, seed: u64) -> Result<(), String> {
             if Instant::now() > until {
                 return Err(format!("writes do not resume after the delete: {error}"));
             }
-            c.rest(SAMPLE_EVERY_MS).await;
+            c.wait(SAMPLE_EVERY_MS).await;
         }
         println!("{keys} {order} keys filled disks of {FILLED_DISK_MIB} MiB, and were deleted");
     }
@@ -80,7 +81,7 @@ async fn overwrite_all(arguments: &Arguments) -> Result<bool, String> {
     }
     println!("seed {}; {} MiB onto disks of {DISK_MIB} MiB", arguments.seed, arguments.mib);
     let client = c.client_of_all(10_000, 2_000, true);
-    let mut seeds = Rng::stream(arguments.seed, Stream::Crew, 0);
+    let mut seeds = Rng::stream(arguments.seed, Stream::Clients, 0);
     let (begun, mut puts, mut peak_bytes) = (Instant::now(), 0, [0; 3]);
     let total = arguments.mib * PUTS_PER_MIB;
     while puts < total && c.surprises.is_empty() {
@@ -90,7 +91,7 @@ async fn overwrite_all(arguments: &Arguments) -> Result<bool, String> {
             writers.spawn(overwrite(client.clone(), Rng::new(seeds.next()), each));
         }
         while !writers.is_empty() {
-            c.rest(SAMPLE_EVERY_MS).await;
+            c.wait(SAMPLE_EVERY_MS).await;
             for (slot, peak) in peak_bytes.iter_mut().enumerate() {
                 *peak = c.disk_bytes(slot).max(*peak);
             }

@@ -51,11 +51,11 @@ type Sample = [[u64; 3]; 3];
 async fn churn(c: &mut Cluster, arguments: &Arguments) -> Result<Vec<Sample>, Box<dyn Error>> {
     c.bootstrap().await?;
     fill_tables(c).await?;
-    let mut rng = Rng::stream(arguments.seed, Stream::Crew, 0);
+    let mut rng = Rng::stream(arguments.seed, Stream::Clients, 0);
     let mut samples = vec![];
     while (samples.len() as u64) < arguments.count && c.surprises.is_empty() {
         timeout(ROUND_MAX, round(c, samples.len(), &mut rng)).await??;
-        c.rest(ROUND_EVERY_MS).await;
+        c.wait(ROUND_EVERY_MS).await;
         samples.push([measure(c, 0)?, measure(c, 1)?, measure(c, 2)?]);
     }
     Ok(samples)
@@ -76,7 +76,7 @@ async fn fill_tables(c: &mut Cluster) -> Result<(), Box<dyn Error>> {
     };
     // A full table refuses new sessions until its oldest can be evicted, so the rounds add the last ones.
     stream::iter(0..SESSIONS_PER_USER_MAX - 64).map(Ok).try_for_each_concurrent(16, write).await?;
-    c.rest(TIMEOUT_MS + SESSION_GRACE_MS).await;
+    c.wait(TIMEOUT_MS + SESSION_GRACE_MS).await;
     Ok(())
 }
 

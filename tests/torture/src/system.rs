@@ -1,9 +1,9 @@
-//! What the system is asked for directly: namespaces, TUN devices, signals.
+//! System calls for namespaces, TUN devices and signals.
 //!
-//! The only file with `unsafe`: the standard library has none of these calls. Each wrapper passes
-//! memory that it owns, or plain numbers, to one call and checks what it returned. Namespaces are
-//! entered by threads made for it, or by a child between fork and exec, never by a thread that
-//! goes on with something else.
+//! This is the only file with `unsafe`, because the standard library has none of these calls. Each
+//! wrapper passes owned memory or plain numbers to one call. A namespace is entered only by a
+//! dedicated thread, or by a child between fork and exec, and never by a thread that does other
+//! work afterwards.
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -19,8 +19,8 @@ fn checked(result: libc::c_int) -> io::Result<libc::c_int> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
-/// Network and mounts of our own for this process, so that nothing is left when it ends. Called
-/// before any thread is started.
+/// Moves this process into private network and mount namespaces, so that nothing is left when it
+/// exits. Must be called before any thread is started.
 pub fn isolate() -> Result<(), String> {
     // SAFETY: takes flags only; no other thread exists.
     checked(unsafe { libc::unshare(libc::CLONE_NEWNET | libc::CLONE_NEWNS) })
@@ -38,7 +38,7 @@ pub fn shell(command: &str) -> Result<(), String> {
     }
 }
 
-/// A new network namespace. It lives as long as its file, and as what runs in it.
+/// Creates a network namespace. It exists as long as the file is open or a process runs in it.
 pub fn network_namespace() -> io::Result<File> {
     let made = std::thread::spawn(|| {
         // SAFETY: takes flags only; changes this thread, which ends at once.
@@ -53,7 +53,7 @@ fn enter(namespace: libc::c_int) -> io::Result<()> {
     checked(unsafe { libc::setns(namespace, libc::CLONE_NEWNET) }).map(|_| ())
 }
 
-/// Opens a TUN device `tun0`, in a namespace or here.
+/// Opens a TUN device `tun0` in the given namespace, or in the current one.
 pub fn open_tun(namespace: Option<&File>) -> io::Result<File> {
     let namespace = namespace.map(AsRawFd::as_raw_fd);
     let opened = std::thread::spawn(move || {
@@ -74,7 +74,7 @@ pub fn open_tun(namespace: Option<&File>) -> io::Result<File> {
     opened.join().expect("the thread only opens a device")
 }
 
-/// Has a command start in a namespace, and die when this process does.
+/// Configures a command to start in a namespace and to die with its parent.
 pub fn confine(command: &mut Command, namespace: Option<&File>) {
     let namespace = namespace.map(|file| file.as_raw_fd());
     let prepare = move || {
@@ -86,9 +86,9 @@ pub fn confine(command: &mut Command, namespace: Option<&File>) {
     unsafe { command.pre_exec(prepare) };
 }
 
-/// Sends a signal to a process of ours.
+/// Sends a signal to a child process.
 pub fn signal(pid: u32, signal: libc::c_int) {
-    // SAFETY: takes numbers only. The process is a child that was not waited for: its id is its.
+    // SAFETY: takes numbers only. The child has not been reaped, so its ID cannot have been reused.
     unsafe { libc::kill(pid as libc::pid_t, signal) };
 }
 
@@ -100,7 +100,7 @@ pub fn monotonic_ns() -> i64 {
     now.tv_sec * 1_000_000_000 + now.tv_nsec
 }
 
-/// What is missing to run here, in words; empty when nothing is.
+/// Describes each required tool or kernel feature that is missing.
 pub fn missing() -> Vec<String> {
     let mut missing = vec![];
     for (tool, package) in [

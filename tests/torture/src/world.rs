@@ -1,4 +1,4 @@
-//! What the tasks of one run share.
+//! The state that the tasks of one run share.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -15,22 +15,26 @@ pub struct World {
     processes: Vec<AtomicU32>,
     pub history: Mutex<Vec<Op>>,
     pub leases: Mutex<Leases>,
-    /// What a client saw that no order of operations could explain.
+    /// Observations that no order of operations could explain.
     pub broken: Mutex<Vec<String>>,
     pub client_fault: Option<ClientFault>,
     pub last_revision: AtomicU64,
-    /// Revisions are compacted away: nobody reads old ones.
+    /// Whether history is compacted, so that clients must not read old revisions.
     pub no_history_reads: bool,
-    /// Keys `p/N` that were there before, with large values.
+    /// The number of preloaded keys `p/N`, which have large values.
     pub preloaded: AtomicU64,
     /// Set by the simulation: pauses the caller's machine once the caller yields.
     pub pause_machine: OnceLock<fn(Duration)>,
 }
 
-pub type Shared = Arc<World>;
+pub type SharedWorld = Arc<World>;
 
 impl World {
-    pub fn new(slots: usize, client_fault: Option<ClientFault>, no_history_reads: bool) -> Shared {
+    pub fn new(
+        slots: usize,
+        client_fault: Option<ClientFault>,
+        no_history_reads: bool,
+    ) -> SharedWorld {
         Arc::new(Self {
             start: Instant::now(),
             names: Names::default(),
@@ -68,7 +72,7 @@ impl World {
         self.last_revision.load(Ordering::Relaxed)
     }
 
-    /// Notes that leadership is moved now.
+    /// Records that leadership is being transferred now.
     pub fn leadership_moves(&self) {
         self.leases.lock().unwrap().clocks.moves.push(self.now());
     }

@@ -1,4 +1,4 @@
-//! Beginning and ending faults. The state of machines and links follows from those that are active.
+//! Injects and heals faults. The state of machines and links is derived from the active faults.
 
 use std::fs;
 
@@ -10,9 +10,9 @@ use crate::plan::{Fault, Kind, Target};
 use crate::system::machine::Disk;
 use crate::system::network::Link;
 use crate::system::{MILLISECOND, NEVER, Nanos, SECOND, isolation, scheduler};
-use crate::timeline::{count, say};
+use crate::timeline::{count, print_event};
 
-/// The exit codes of a node that cannot start, whose storage fails, and whose tasks fail.
+/// The exit codes for a failed start, a storage failure and a task failure.
 const CANNOT_START: u8 = 1;
 const STORAGE_FAILED: u8 = 10;
 const TASKS_FAILED: [u8; 2] = [11, 12];
@@ -23,7 +23,7 @@ pub(super) struct Active {
     slots: Vec<usize>,
     /// The other end of [`Kind::CutLink`].
     other: usize,
-    /// The time of a slow sync or a delayed packet.
+    /// The duration of a slow sync, or the delay of a packet.
     slowness: Nanos,
     until: Nanos,
 }
@@ -67,10 +67,13 @@ impl Cluster {
             None => " until all heal".to_owned(),
         };
         let (number, kind, names) = (fault.number, fault.kind, names.collect::<Vec<_>>().join(","));
-        say("FAULT", format_args!("#{number} {kind:?} {names} ({:?}){lasts}", fault.target));
+        print_event(
+            "FAULT",
+            format_args!("#{number} {kind:?} {names} ({:?}){lasts}", fault.target),
+        );
         count(&format!("fault: {kind:?}"), 1);
         self.last_disturbed = now;
-        // The replicated clock may stand for a moment, which the check of leases allows for.
+        // The replicated clock may stop briefly. Record this so that the lease check allows for it.
         self.endpoints.world.leadership_moves();
         if !kind.has_duration() {
             return self.strike(kind, &slots, rng);
@@ -88,7 +91,7 @@ impl Cluster {
         self.apply_faults();
     }
 
-    /// Returns slots, at least one.
+    /// Returns the slots that `target` selects. The result is never empty.
     fn victims(&self, target: Target, rng: &mut Rng) -> Vec<usize> {
         let newest = self.nodes.iter().max_by_key(|node| node.born).map(|node| node.slot);
         let fits = |node: &&Node| match target {
@@ -133,7 +136,7 @@ impl Cluster {
         let now = scheduler::now();
         let ended: Vec<_> = self.active.extract_if(.., |fault| fault.until <= now).collect();
         for fault in &ended {
-            say("HEAL", format_args!("#{} {:?}", fault.number, fault.kind));
+            print_event("HEAL", format_args!("#{} {:?}", fault.number, fault.kind));
             for slot in fault.slots.iter().filter(|_| fault.kind == Kind::FullDisk) {
                 fs::remove_file(disk_of(*slot).join(format!("filler-{}", fault.number)))
                     .expect("removed");
@@ -149,8 +152,8 @@ impl Cluster {
         self.active.iter_mut().for_each(|fault| fault.until = 0);
     }
 
-    /// Returns whether a fault is active that will heal.
-    pub fn has_passing_faults(&self) -> bool {
+    /// Returns whether an active fault will heal by itself.
+    pub fn has_transient_faults(&self) -> bool {
         self.active.iter().any(|fault| fault.until != NEVER)
     }
 
@@ -197,28 +200,28 @@ impl Cluster {
                 (machine.disk, machine.is_paused) = (Some(disk), is_paused);
             });
         }
-        for place in 0..self.nodes.len() {
-            let slot = self.nodes[place].slot;
+        for index in 0..self.nodes.len() {
+            let slot = self.nodes[index].slot;
             if self.has(slot, &[Kind::Crash, Kind::PowerOff]) {
-                self.kill(place);
+                self.kill(index);
             } else if self.has(slot, &[Kind::Stop]) {
-                self.nodes[place].ask_to_stop();
+                self.nodes[index].request_stop();
             }
         }
         self.excuse_exits();
     }
 
-    /// Lets the processes whose disk is full or fails exit for that reason.
+    /// Allows the nodes with a full or failing disk to exit for that reason.
     pub(super) fn excuse_exits(&mut self) {
-        for place in 0..self.nodes.len() {
-            if self.has(self.nodes[place].slot, &[Kind::FullDisk, Kind::FailingDisk]) {
-                self.nodes[place].excused.extend([CANNOT_START, STORAGE_FAILED]);
+        for index in 0..self.nodes.len() {
+            if self.has(self.nodes[index].slot, &[Kind::FullDisk, Kind::FailingDisk]) {
+                self.nodes[index].excused.extend([CANNOT_START, STORAGE_FAILED]);
             }
         }
     }
 }
 
-/// Makes one of the tasks that run in a node panic.
+/// Injects a panic into one of the node's running tasks.
 fn panic_in(node: &mut Node, rng: &mut Rng) {
     let Some(handles) = node.handles() else { return };
     let mut running = Vec::new();
@@ -227,7 +230,7 @@ fn panic_in(node: &mut Node, rng: &mut Rng) {
         running.extend(statuses.map(|status| (owner, status.name, tasks.clone())));
     }
     let Some((owner, name, tasks)) = running.get(rng.index(running.len())) else { return };
-    say(&node.name, format_args!("task {name} of {owner} will panic"));
+    print_event(&node.name, format_args!("task {name} of {owner} will panic"));
     tasks.inject_panic(name);
     node.excused.extend(TASKS_FAILED);
     node.excused.push(STORAGE_FAILED);

@@ -1,4 +1,4 @@
-//! What is checked inside the running nodes, and counted there.
+//! Invariants and counters that need access to the running nodes.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use chainfire::actors::NodeHandles;
 use chainfire::types::NodeRole;
 
 use super::Cluster;
-use crate::timeline::{abort, count, say};
+use crate::timeline::{abort, count, print_event};
 
 impl Cluster {
     pub(super) fn observe(&mut self) {
@@ -20,7 +20,7 @@ impl Cluster {
             node.is_seeded |= progress.applied_index > 0;
             if progress.role == NodeRole::Leader && progress.term > self.leadership.0 {
                 self.leadership = (progress.term, node.slot);
-                say(&node.name, format_args!("leads in term {}", progress.term));
+                print_event(&node.name, format_args!("leads in term {}", progress.term));
                 count("new leader", 1);
                 for join in handles.raft.node_registry().borrow().open_joins() {
                     count(&format!("new leader in join phase {:?}", join.progress.phase), 1);
@@ -28,7 +28,7 @@ impl Cluster {
             }
             members.push(handles);
         }
-        // One that does not run may have applied its seed just before it died.
+        // Skip nodes that are down: one may have applied its seed snapshot just before it died.
         for node in self.nodes.iter().filter(|node| !node.is_seeded && node.handles().is_some()) {
             let is_listed =
                 |it: &Arc<NodeHandles>| it.raft.member_ids().iter().any(|id| node.id == Some(*id));

@@ -1,4 +1,4 @@
-//! The nodes of a run, and what keeps them running.
+//! The nodes of a run and their supervision.
 
 mod faults;
 mod invariants;
@@ -14,7 +14,7 @@ use crate::plan::Plan;
 use crate::system::executor::Executor;
 use crate::system::network::PEER_PORTS;
 use crate::system::{MILLISECOND, Nanos, isolation, scheduler};
-use crate::timeline::{abort, count, say};
+use crate::timeline::{abort, count, print_event};
 use faults::Active;
 use node::{Node, Role, disk_of, peer_address};
 use operator::Change;
@@ -29,15 +29,15 @@ pub struct Cluster {
     pub plan: Plan,
     /// Ordered by slot.
     pub nodes: Vec<Node>,
-    /// When a fault began or ended, or the members or their processes changed.
+    /// When a fault last began or healed, the membership changed, or a process started or ended.
     pub last_disturbed: Nanos,
     active: Vec<Active>,
     changes: Vec<Change>,
     /// The highest term that had a leader, and that leader's slot.
     leadership: (u64, usize),
-    /// Counts the nodes, for their names.
+    /// The number of nodes created so far, from which names are derived.
     named: usize,
-    /// The last port that a member was to move to.
+    /// The last port that was allocated for an address change.
     last_port: u16,
 }
 
@@ -46,7 +46,7 @@ impl Cluster {
         for slot in 0..plan.slots {
             isolation::mount_disk(&disk_of(slot), plan.disk_mib).expect("mounted");
         }
-        let founders: Vec<_> =
+        let initial_members: Vec<_> =
             (0..plan.members).map(|slot| format!("n{}={}", slot + 1, peer_address(slot))).collect();
         let (nodes, active, changes) = (Vec::new(), Vec::new(), Vec::new());
         let (last_disturbed, leadership, named) = (0, (0, 0), 0);
@@ -66,7 +66,7 @@ impl Cluster {
             cluster.add_node(
                 slot,
                 Role::Voter,
-                &format!("initial_cluster = '{}'", founders.join(",")),
+                &format!("initial_cluster = '{}'", initial_members.join(",")),
             );
         }
         cluster.apply_faults();
@@ -78,13 +78,13 @@ impl Cluster {
         self.named += 1;
         let (name, settings) =
             (format!("n{}", self.named), format!("{settings}\n{}", self.plan.settings));
-        say("", format_args!("{name} is a new node on m{}", node::machine_of(slot)));
+        print_event("", format_args!("{name} is a new node on m{}", node::machine_of(slot)));
         self.nodes.push(Node::new(slot, name.clone(), role, &settings, scheduler::now()));
         self.nodes.sort_by_key(|node| node.slot);
         name
     }
 
-    /// Lets time pass, and then looks after the nodes.
+    /// Advances time to `end`, then heals due faults and supervises the nodes.
     pub fn run_until(&mut self, end: Nanos) {
         self.executor.run_until(end);
         self.executor.network.time_out_connections();
@@ -92,24 +92,24 @@ impl Cluster {
         self.end_faults();
         self.follow_changes();
         self.follow_moves();
-        for place in (0..self.nodes.len()).rev() {
-            self.supervise(place);
+        for index in (0..self.nodes.len()).rev() {
+            self.supervise(index);
         }
     }
 
-    fn supervise(&mut self, place: usize) {
-        let (now, slot) = (scheduler::now(), self.nodes[place].slot);
+    fn supervise(&mut self, index: usize) {
+        let (now, slot) = (scheduler::now(), self.nodes[index].slot);
         let is_kept_down = self.is_kept_down(slot);
-        let node = &mut self.nodes[place];
+        let node = &mut self.nodes[index];
         if !node.is_running() && !is_kept_down && now >= node.start_at {
-            say(&node.name, "starts");
+            print_event(&node.name, "starts");
             node.start(&mut self.executor);
             self.endpoints.world.process_changed(slot);
             self.last_disturbed = now;
             return self.excuse_exits();
         }
         let Some((code, message)) = node.exit() else { return };
-        say(&node.name, format_args!("exits with code {code}: {message}"));
+        print_event(&node.name, format_args!("exits with code {code}: {message}"));
         count(&format!("exit code {code}"), 1);
         let is_leaving = matches!(node.role, Role::Changing | Role::Removed);
         // A join may fail or time out, and is then tried again.
@@ -118,24 +118,25 @@ impl Cluster {
         if code != 0 && !has_left && !has_not_joined && !node.excused.contains(&code) {
             abort("exit", &format!("{} exits with code {code}: {message}", node.name));
         }
-        self.kill(place);
-        self.nodes[place].start_at = now + RESTART_AFTER;
+        self.kill(index);
+        self.nodes[index].start_at = now + RESTART_AFTER;
         if has_left {
-            fs::remove_dir_all(self.nodes.remove(place).directory()).expect("removed");
+            fs::remove_dir_all(self.nodes.remove(index).directory()).expect("removed");
         }
     }
 
-    fn kill(&mut self, place: usize) {
-        let node = &mut self.nodes[place];
+    fn kill(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
         node.kill(&mut self.executor);
         self.endpoints.world.process_changed(node.slot);
-        // A node that keeps failing must not keep the others from being judged.
+        // A node that keeps failing must not keep postponing the liveness check.
         if node.excused.is_empty() {
             self.last_disturbed = scheduler::now();
         }
     }
 
-    /// Ends the removed nodes that cannot learn of it, because every member that they know has left or moved.
+    /// Kills removed nodes that cannot learn of their removal, because every member that they know
+    /// has left or moved.
     pub fn retire_orphans(&mut self) {
         let is_orphan = |node: &Node, all: &[Node]| {
             let mut members = all.iter().filter(|it| it.role != Role::Removed);
@@ -143,14 +144,14 @@ impl Cluster {
                 && node.handles().is_some()
                 && !members.any(|member| node.lists(member, member.peer_port))
         };
-        while let Some(place) = self.nodes.iter().position(|it| is_orphan(it, &self.nodes)) {
-            self.kill(place);
-            self.nodes.remove(place);
+        while let Some(index) = self.nodes.iter().position(|it| is_orphan(it, &self.nodes)) {
+            self.kill(index);
+            self.nodes.remove(index);
             count("removed node that knew no member", 1);
         }
     }
 
-    /// Returns the nodes that run and that no fault affects.
+    /// Returns the running nodes that no fault affects.
     pub fn healthy(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_serving() && !self.is_faulty(node.slot))
     }

@@ -1,4 +1,4 @@
-//! Members that change their peer addresses, in the ways that the manual allows.
+//! Peer address changes, in the ways that the manual allows.
 
 use chainfire::client::Error;
 use chainfire::types::NodeId;
@@ -10,18 +10,19 @@ use super::node::{Node, Role, peer_address_at};
 use crate::plan::Kind;
 use crate::system::network::PEER_PORTS;
 use crate::system::{Nanos, SECOND, scheduler};
-use crate::timeline::{count, say};
+use crate::timeline::{count, print_event};
 
 /// The operator restarts a member this long after it lists its new address.
 const RESTART_AFTER: Nanos = 3 * SECOND;
 
-/// How far the move of one node is.
+/// The progress of one node's address change.
 pub enum Move {
     /// `member update` to an address that the node will never have, or its correction.
     Mistake(oneshot::Receiver<Result<NodeId, Error>>),
     /// `member update` was sent. The node has been ready for its restart since `since`.
     Updated { port: u16, is_graceful: bool, since: Nanos },
-    /// It is not yet ready at its new address. Without an update, it does not vote until then.
+    /// The node is not yet ready at its new address. Without an update, it does not vote until
+    /// then.
     Restarting { was_updated: bool },
 }
 
@@ -51,30 +52,30 @@ impl Node {
 
 impl Cluster {
     pub(super) fn begin_move(&mut self, kind: Kind, slot: usize, rng: &mut Rng) {
-        let Some(place) = self.nodes.iter().position(|node| node.slot == slot) else { return };
-        let node = &self.nodes[place];
+        let Some(index) = self.nodes.iter().position(|node| node.slot == slot) else { return };
+        let node = &self.nodes[index];
         let is_free = node.is_settled() && node.moving.is_none();
         let may_move = kind != Kind::MoveUnannounced || self.others_can_accept(node);
         if !is_free || !may_move || self.nodes.iter().any(Node::has_moved_unannounced) {
-            return say(&node.name, "cannot move now");
+            return print_event(&node.name, "cannot move now");
         }
         self.last_port += 1;
         let (port, is_graceful) = (self.last_port, rng.chance(50));
         assert!(PEER_PORTS.contains(&port), "a run has few moves");
         if kind == Kind::MoveUnannounced {
-            return self.restart_at(place, port, is_graceful, false);
+            return self.restart_at(index, port, is_graceful, false);
         }
-        let sent = self.update(place, port);
-        self.nodes[place].was_misaddressed |= kind == Kind::WrongAddress;
+        let sent = self.update(index, port);
+        self.nodes[index].was_misaddressed |= kind == Kind::WrongAddress;
 
-        self.nodes[place].moving = Some(match kind {
+        self.nodes[index].moving = Some(match kind {
             Kind::WrongAddress => Move::Mistake(sent),
             _ => Move::Updated { port, is_graceful, since: scheduler::now() },
         });
     }
 
-    fn update(&mut self, place: usize, port: u16) -> oneshot::Receiver<Result<NodeId, Error>> {
-        let node = &self.nodes[place];
+    fn update(&mut self, index: usize, port: u16) -> oneshot::Receiver<Result<NodeId, Error>> {
+        let node = &self.nodes[index];
         let address = Some(peer_address_at(node.slot, port));
         let request = self.client().cluster().update(&node.name, address, None);
         self.executor.spawn(0, request.into_future())
@@ -90,7 +91,8 @@ impl Cluster {
             && others().all(|other| known.iter().all(|member| Some(member.id) != other.id))
     }
 
-    /// Returns whether the others have a quorum without `node`, and it knows where they are.
+    /// Returns whether the other members have a quorum without `node`, and `node` knows their
+    /// addresses.
     fn others_can_accept(&self, node: &Node) -> bool {
         let voters = || self.nodes.iter().filter(|it| it.role == Role::Voter);
         (node.role == Role::Learner || voters().count() >= 3)
@@ -103,10 +105,10 @@ impl Cluster {
 
     pub(super) fn follow_moves(&mut self) {
         let now = scheduler::now();
-        for place in 0..self.nodes.len() {
-            let moving = self.nodes[place].moving.take();
-            let node = &self.nodes[place];
-            self.nodes[place].moving = match moving {
+        for index in 0..self.nodes.len() {
+            let moving = self.nodes[index].moving.take();
+            let node = &self.nodes[index];
+            self.nodes[index].moving = match moving {
                 Some(Move::Mistake(mut sent)) => {
                     sent.try_recv().is_err().then_some(Move::Mistake(sent))
                 }
@@ -115,7 +117,7 @@ impl Cluster {
                     let is_steady = node.is_serving() && !self.is_faulty(node.slot);
                     let is_ready = is_steady && node.lists(node, port) && !node.is_publishing();
                     if is_ready && now >= since + RESTART_AFTER {
-                        self.restart_at(place, port, is_graceful, true);
+                        self.restart_at(index, port, is_graceful, true);
                         continue;
                     }
                     let since = if is_ready { since } else { now };
@@ -128,27 +130,27 @@ impl Cluster {
                 }
                 None if node.was_misaddressed && self.is_stranded(node) => {
                     count("corrected address", 1);
-                    Some(Move::Mistake(self.update(place, node.peer_port)))
+                    Some(Move::Mistake(self.update(index, node.peer_port)))
                 }
                 moving => moving,
             };
         }
     }
 
-    fn restart_at(&mut self, place: usize, port: u16, is_graceful: bool, was_updated: bool) {
-        let node = &mut self.nodes[place];
-        say(&node.name, format_args!("moves to port {port}"));
+    fn restart_at(&mut self, index: usize, port: u16, is_graceful: bool, was_updated: bool) {
+        let node = &mut self.nodes[index];
+        print_event(&node.name, format_args!("moves to port {port}"));
         node.move_to(port);
         node.moving = Some(Move::Restarting { was_updated });
         match is_graceful {
-            true => node.ask_to_stop(),
-            false => self.kill(place),
+            true => node.request_stop(),
+            false => self.kill(index),
         }
         self.endpoints.world.leadership_moves();
         self.last_disturbed = scheduler::now();
     }
 
-    /// Leaves the members that were updated and have not restarted where they are.
+    /// Cancels the address changes of members that were updated but have not restarted.
     pub fn abandon_updates(&mut self) {
         for node in &mut self.nodes {
             node.moving.take_if(|moving| !matches!(moving, Move::Restarting { .. }));

@@ -17,7 +17,7 @@ use crate::system::network::{PEER_PORT, address};
 
 pub const KEY_FILE: &str = "/mnt/cluster-key.toml";
 
-/// What the operator knows of a node's place in the cluster.
+/// The node's role in the cluster, as far as the operator knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Voter,
@@ -36,22 +36,23 @@ pub struct Node {
     pub role: Role,
     /// When it was first started.
     pub born: Nanos,
-    /// When its service manager starts it, if it does not run.
+    /// When its service manager starts it, if it is not running.
     pub start_at: Nanos,
-    /// Exit codes that the faults of this process explain.
+    /// The exit codes that the faults injected into this process explain.
     pub excused: Vec<u8>,
-    /// The ID that it had last.
+    /// Its most recent node ID.
     pub id: Option<NodeId>,
-    /// Whether it is a founder or has applied a snapshot under that ID.
+    /// Whether it is an initial member or has applied a snapshot under that ID.
     pub is_seeded: bool,
-    /// Where it listens for peers, from its next start on.
+    /// The port on which it listens for peers from its next start on.
     pub peer_port: u16,
     pub moving: Option<Move>,
     /// Whether the operator has given it a wrong address.
     pub was_misaddressed: bool,
     /// Its own settings, in TOML.
     settings: String,
-    /// Each start has the directory under a new name, which the threads of earlier ones do not know.
+    /// The number of restarts. The directory is renamed for each, so that threads of an earlier
+    /// process cannot reach it.
     starts: u32,
     process: Option<Process>,
 }
@@ -124,7 +125,7 @@ impl Node {
         self.process.is_some()
     }
 
-    /// Returns whether it runs and was not asked to stop.
+    /// Returns whether the node is running and has not been asked to stop.
     pub fn is_serving(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.stop.is_some())
     }
@@ -146,7 +147,7 @@ impl Node {
         self.excused.clear();
     }
 
-    /// Has it listen for peers at `port` from its next start on.
+    /// Configures the node to listen for peers on `port` from its next start on.
     pub fn move_to(&mut self, port: u16) {
         let (old, new) =
             (peer_address_at(self.slot, self.peer_port), peer_address_at(self.slot, port));
@@ -155,11 +156,11 @@ impl Node {
         self.peer_port = port;
     }
 
-    pub fn ask_to_stop(&mut self) {
+    pub fn request_stop(&mut self) {
         drop(self.process.as_mut().and_then(|process| process.stop.take()));
     }
 
-    /// Returns the exit code and the message of a process that has just ended by itself.
+    /// Returns the exit code and message if the process has just exited by itself.
     pub fn exit(&mut self) -> Option<(u8, String)> {
         self.process.as_mut()?.exit.try_recv().ok()
     }

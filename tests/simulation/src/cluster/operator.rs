@@ -1,4 +1,4 @@
-//! What an operator asks of the cluster: joins, removals, replacements and maintenance.
+//! Operator actions: joins, removals, replacements and maintenance.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::Cluster;
 use super::node::{Node, Role, client_address};
 use crate::plan::Kind;
 use crate::system::scheduler;
-use crate::timeline::{count, say};
+use crate::timeline::{count, print_event};
 
 const MEMBERS_MAX: usize = 7;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -36,11 +36,11 @@ impl Cluster {
         let voters =
             self.nodes.iter().filter(stays).filter(|node| node.role == Role::Voter).count();
         let is_taken = |change: &Change| change.old == name || change.new.as_ref() == Some(&name);
-        // A node that moved unannounced needs the members that it knows, and their quorum.
+        // A node that moved without `member update` needs a quorum of the members that it knows.
         let is_free = !self.changes.iter().any(is_taken)
             && !self.nodes.iter().any(Node::has_moved_unannounced);
         match kind {
-            Kind::Join | Kind::JoinAsLearner => self.join_somehow(kind == Kind::JoinAsLearner, rng),
+            Kind::Join | Kind::JoinAsLearner => self.begin_join(kind == Kind::JoinAsLearner, rng),
             Kind::Remove
                 if is_free && (role == Role::Learner || role == Role::Voter && voters > 1) =>
             {
@@ -60,7 +60,7 @@ impl Cluster {
                     self.endpoints.client(&[slot], 20_000, 20_000, false).cluster().defragment();
                 drop(self.executor.spawn(0, request.into_future()));
             }
-            _ => say("", "nothing is done: that node cannot leave now"),
+            _ => print_event("", "nothing is done: that node cannot leave now"),
         }
     }
 
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// Begins a join. Some wait for `member add`, and some are cancelled once.
-    fn join_somehow(&mut self, as_learner: bool, rng: &mut Rng) {
+    fn begin_join(&mut self, as_learner: bool, rng: &mut Rng) {
         let waits = rng.chance(20);
         let Some(name) = self.join(as_learner, if waits { "bootstrap_from" } else { "join" })
         else {
@@ -100,12 +100,12 @@ impl Cluster {
         Some(self.add_node(slot, Role::Joining { as_learner }, &settings))
     }
 
-    /// Notes the joins and changes that have ended, and begins the changes that can.
+    /// Records completed joins and membership changes, and starts the changes that are ready.
     pub(super) fn follow_changes(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.is_ready()) {
             if let Role::Joining { as_learner } = node.role {
                 node.role = if as_learner { Role::Learner } else { Role::Voter };
-                say(&node.name, "has joined");
+                print_event(&node.name, "has joined");
                 count("join", 1);
             }
         }
@@ -121,10 +121,12 @@ impl Cluster {
                         Some(new) => client.cluster().replace(&change.old, new),
                         None => client.cluster().remove(&change.old),
                     };
-                    change.done = Some(self.executor.spawn(0, insist(request, change.old.clone())));
+                    change.done = Some(
+                        self.executor.spawn(0, retry_until_removed(request, change.old.clone())),
+                    );
                 }
                 Some(Ok(())) => {
-                    say(&change.old, "has left");
+                    print_event(&change.old, "has left");
                     count(if change.new.is_some() { "replacement" } else { "removal" }, 1);
                     self.set_roles(&change, Role::Removed, Role::Voter);
                     continue;
@@ -147,11 +149,11 @@ impl Cluster {
     }
 }
 
-/// Repeats a request until `old` is no member.
-async fn insist(request: ChangeMember, old: String) {
+/// Retries a request until `old` is no longer a member.
+async fn retry_until_removed(request: ChangeMember, old: String) {
     while let Err(error) = request.clone().await {
-        say(&old, format_args!("has not left: {error}"));
-        // Only the leader's refusal is proof: a node's member list may be older than the join.
+        print_event(&old, format_args!("has not left: {error}"));
+        // Only the leader's rejection is proof: a node's member list may be older than the join.
         if error.to_string().contains(&format!("there is no member {old};")) {
             return;
         }
@@ -159,7 +161,7 @@ async fn insist(request: ChangeMember, old: String) {
     }
 }
 
-/// Adds a node whenever it waits for that, until it has joined.
+/// Sends `member add` whenever the node is waiting for it, until the node has joined.
 async fn add_when_waiting(client: Client, name: String, target: JoinTarget) {
     loop {
         sleep(ADD_EVERY).await;
@@ -173,10 +175,10 @@ async fn add_when_waiting(client: Client, name: String, target: JoinTarget) {
     }
 }
 
-/// Cancels a join, and moves the leader while it is undone.
+/// Cancels a join, and transfers leadership while the join is rolled back.
 async fn cancel(client: Client, name: String, after: Duration, move_after: Duration) {
     sleep(after).await;
-    say(&name, "its join is cancelled");
+    print_event(&name, "its join is cancelled");
     let moved = async {
         sleep(move_after).await;
         client.cluster().move_leader(None).await

@@ -1,5 +1,5 @@
-//! Functions of the C library that this program defines itself, so that the standard library, tokio,
-//! parking_lot and LMDB call these. For a thread that is not simulated, each calls the real one.
+//! Replacements for C library functions, which the standard library, tokio, parking_lot and LMDB
+//! call in place of the originals. On a thread that is not simulated, each calls the original.
 //!
 //! # Safety
 //! Each function has the contract of the one that it replaces, and uses its pointers as that does.
@@ -150,7 +150,7 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint
     length as ssize_t
 }
 
-/// A node counts its page faults to decide where it applies entries. It never has any here.
+/// A node counts its page faults to decide where it applies entries. A simulated node has none.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrusage(_who: c_int, usage: *mut libc::rusage) -> c_int {
     unsafe { usage.write_bytes(0, 1) };
@@ -168,7 +168,8 @@ struct Start {
 
 extern "C" fn run_simulated(start: *mut c_void) -> *mut c_void {
     let start = start.cast::<Start>();
-    // SAFETY: `pthread_create` leaked the box for this thread, and has left it before the first turn.
+    // SAFETY: `pthread_create` leaked the box for this thread, and stops using it before the first
+    // turn.
     let start = unsafe {
         wait_for_turn(&(*start).turn);
         *Box::from_raw(start)

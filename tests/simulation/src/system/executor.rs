@@ -21,7 +21,7 @@ pub struct Executor {
     pub network: Network,
     /// By machine.
     running: Vec<Option<Running>>,
-    /// Whether a socket may have something to send.
+    /// Whether a socket may have packets to send.
     has_sent: bool,
     ready: Vec<Event>,
 }
@@ -46,7 +46,7 @@ impl Executor {
         Self { network: Network::new(machines), running, has_sent: false, ready: Vec::new() }
     }
 
-    /// Starts a task in the process of a machine, and that process if there is none.
+    /// Spawns a task in a machine's process, and starts that process if necessary.
     pub fn spawn<T: Send + 'static>(
         &mut self,
         machine: usize,
@@ -58,7 +58,7 @@ impl Executor {
             Running::start(with(|state| state.process_on(machine)))
         });
         let (done, outcome) = oneshot::channel();
-        // Nobody has to wait for the outcome.
+        // The caller may have dropped the receiver.
         running.runtime.spawn(async { done.send(task.await).is_ok() });
         outcome
     }
@@ -69,7 +69,7 @@ impl Executor {
         work()
     }
 
-    /// Ends the process of a machine, as SIGKILL does: none of its tasks is polled again, and its
+    /// Kills a machine's process, as SIGKILL does: none of its tasks is polled again, and its
     /// threads can no longer write. `held` is dropped with it.
     pub fn kill(&mut self, machine: usize, held: impl Sized) {
         let Some(Running { process, runtime, metrics, .. }) = self.running[machine].take() else {
@@ -109,7 +109,7 @@ impl Executor {
         }
     }
 
-    /// Collects what may run now. Returns the time, and when the next of the others may.
+    /// Collects the events that are ready. Returns the current time and the time of the next event.
     fn find_ready(&mut self) -> (Nanos, Nanos) {
         self.ready.clear();
         with(|state| {
@@ -155,8 +155,8 @@ impl Running {
         Self { process, metrics: runtime.metrics(), runtime, next_timer: NEVER }
     }
 
-    /// Runs tasks until the runtime would wait. The scheduler then wakes the future below, and notes
-    /// for how long it would have waited.
+    /// Runs tasks until the runtime would park. The scheduler then wakes the future below and
+    /// records when the runtime's next timer is due.
     fn run_tasks(&mut self) {
         with(|state| state.machines[self.process.machine].awaits_disk = false);
         let turn = poll_fn(|context| match END_OF_TURN.take() {

@@ -1,5 +1,5 @@
-//! What makes two runs of a seed equal, and leaves nothing behind: private mounts, one processor and
-//! fixed addresses.
+//! Process isolation: private mounts, one processor and fixed addresses. It makes runs of a seed
+//! identical and leaves nothing behind.
 
 #![expect(unsafe_code, reason = "the standard library has none of these calls")]
 
@@ -21,7 +21,7 @@ fn checked(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Has SIGPIPE end this process in silence, as it ends other tools.
+/// Restores the default action of SIGPIPE, so that a closed pipe ends this process silently.
 pub fn end_with_closed_pipe() {
     // SAFETY: the default action runs no code of this program.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
@@ -37,8 +37,8 @@ pub fn processors() -> io::Result<Vec<usize>> {
     }
 }
 
-/// Has a command run on one processor, without address randomization, and end with this thread.
-/// parking_lot decides the fairness of a lock by its address.
+/// Configures a command to run on one processor, without address randomization, and to die with
+/// this thread. Addresses matter because parking_lot derives a lock's fairness from its address.
 pub fn confine(command: &mut Command, processor: usize) {
     // SAFETY: between fork and exec there are only system calls, with memory that outlives them.
     unsafe {
@@ -93,7 +93,7 @@ pub fn fill_disk(path: &Path, left_bytes: u64) -> io::Result<()> {
     }
 }
 
-/// Closes and unmaps the files of a disk that this process still has, as the end of a process would.
+/// Closes and unmaps the files of a disk that this process still has open, as a process exit would.
 ///
 /// Descriptors and addresses stay reserved. Nothing may use them again.
 pub fn release_files(disk: &Path) -> io::Result<()> {

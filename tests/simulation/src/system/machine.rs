@@ -2,15 +2,15 @@
 
 use super::{NEVER, Nanos, SECOND};
 
-/// What monotonic clocks show when a run begins.
+/// The value of the monotonic clocks at the start of a run.
 const UPTIME: Nanos = 100_000 * SECOND;
-/// What correct wall clocks show then.
+/// The value of a correct wall clock at the start of a run.
 const DATE: Nanos = 1_800_000_000 * SECOND;
 const MILLION: i64 = 1_000_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
-    /// Counts the processes that have ended here. Threads of an earlier one cannot write.
+    /// The number of processes that have ended here. Threads of an ended process cannot write.
     pub ended: u32,
     /// How much faster than true time its clocks run, in parts per million. Constant during a run.
     pub drift_ppm: i64,
@@ -18,9 +18,9 @@ pub struct Machine {
     pub is_paused: bool,
     /// Its tasks do not run before this time.
     pub busy_until: Nanos,
-    /// Its tasks wait for a lock that is held during a sync that hangs.
+    /// Whether its tasks are waiting for a lock that is held during a hung sync.
     pub awaits_disk: bool,
-    /// None on a client.
+    /// `None` on a client machine.
     pub disk: Option<Disk>,
 }
 
@@ -45,7 +45,7 @@ impl Machine {
     pub fn true_time(&self, reading: Nanos) -> Nanos {
         let rate = (MILLION + self.drift_ppm) as u128;
         let elapsed = u128::from(reading.saturating_sub(UPTIME)) * MILLION as u128;
-        // One more, because `monotonic` rounds too.
+        // Add one, because `monotonic` rounds too.
         (elapsed.div_ceil(rate) + 1).try_into().unwrap_or(NEVER)
     }
 

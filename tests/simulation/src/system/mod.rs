@@ -1,9 +1,9 @@
-//! What the simulation provides in place of an operating system.
+//! The simulated operating system.
 //!
-//! Tasks and sockets all live on the main thread, in one tokio runtime for each process (`executor`).
-//! The threads that a node starts for its disk are real, but only one thread runs at a time, and the
-//! seed chooses which (`scheduler`). `c_library` redirects the calls by which they would wait, read a
-//! clock, draw random bytes or write to a disk. Time passes only when nothing can run.
+//! All tasks and sockets live on the main thread, in one tokio runtime per process (`executor`). A
+//! node's disk threads are real, but only one thread runs at a time, and the seed chooses which
+//! (`scheduler`). `c_library` intercepts the calls that wait, read a clock, draw random bytes or
+//! write to a disk. Time advances only when nothing can run.
 
 mod c_library;
 pub mod executor;

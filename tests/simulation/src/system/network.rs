@@ -1,8 +1,8 @@
 //! The links between machines, under the TCP of `turmoil-net`.
 //!
-//! Its TCP does not recover from a lost acknowledgement or a closed window. So no packet is lost: a
-//! link that is cut keeps its packets until it returns, as retransmission would, and receive buffers
-//! have no limit.
+//! That TCP does not recover from a lost acknowledgement or a closed window, so no packet is ever
+//! lost. A cut link holds its packets until it heals, which imitates retransmission, and receive
+//! buffers are unbounded.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,10 +27,10 @@ pub struct Link {
 /// One direction of a connection.
 #[derive(Default)]
 struct Flow {
-    /// Its packets stay in order.
+    /// When its latest packet arrives. Later packets never arrive earlier.
     last_arrival: Nanos,
-    /// Whether more data may wait for the next acknowledgement. If it does unnoticed, it is sent with
-    /// the next packet of any connection.
+    /// Whether more data may be waiting for the next acknowledgement. Data that this flag misses is
+    /// sent with the next packet of any connection.
     has_sent_much: bool,
 }
 
@@ -44,14 +44,14 @@ pub struct Network {
     hosts: Vec<HostId>,
     /// By source and destination.
     links: Vec<Vec<Link>>,
-    /// By time of arrival and number.
+    /// Keyed by arrival time and sequence number.
     in_flight: BTreeMap<(Nanos, u64), Packet>,
-    /// With the time at which the connection of each times out.
+    /// Packets on cut links, each with the time at which its connection times out.
     held: Vec<(Nanos, Packet)>,
     /// By source and destination.
     flows: HashMap<(SocketAddr, SocketAddr), Flow>,
     sent: u64,
-    /// Covers the time, the ends and the length of every packet.
+    /// A hash of the arrival time, source port and length of every packet.
     pub digest: u64,
 }
 
@@ -72,8 +72,8 @@ fn parts(packet: &Packet) -> (SocketAddr, SocketAddr, &TcpSegment) {
     ((packet.src, segment.src_port).into(), (packet.dst, segment.dst_port).into(), segment)
 }
 
-/// Returns the local and the remote end of each connection that may be reset. One that is reset in
-/// its handshake would keep the port of its listener bound for ever.
+/// Returns the local and remote address of each connection that may be reset. Resetting a
+/// connection during its handshake would keep the listener's port bound forever.
 fn connections(host: IpAddr) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
     let entries = netstat(host).entries.into_iter();
     let open = entries.filter(|entry| entry.state != Some(NetstatState::SynReceived));
@@ -126,7 +126,7 @@ impl Network {
         }
     }
 
-    /// Ends the connections to peers whose data has not been acknowledged in time, at the sender.
+    /// Resets, at the sender, the peer connections whose data was not acknowledged in time.
     pub fn time_out_connections(&mut self) {
         let now = scheduler::now();
         for (timeout, packet) in self.held.iter_mut().filter(|(timeout, _)| *timeout <= now) {
@@ -140,7 +140,8 @@ impl Network {
         }
     }
 
-    /// Resets this end of every connection of a machine. The other end learns it when it sends.
+    /// Resets the local end of every connection of a machine. The remote end notices when it next
+    /// sends.
     pub fn reset_connections(&mut self, machine: usize) {
         for (local, peer) in connections(address(machine)) {
             self.sockets.deliver(reset(local, peer));
@@ -148,7 +149,7 @@ impl Network {
         self.send();
     }
 
-    /// Takes what the sockets have to send.
+    /// Moves the sockets' outgoing packets onto the links.
     pub(super) fn send(&mut self) {
         let mut packets = Vec::new();
         self.sockets.egress_all(&mut packets);

@@ -1,7 +1,7 @@
-//! Time, and the turns of threads.
+//! Simulated time and thread scheduling.
 //!
-//! The main thread gives a thread its turn and waits until that thread waits or ends. So no two
-//! threads run at once, and nobody holds the lock of [`State`] between turns.
+//! The main thread gives a thread its turn and waits until that thread blocks or ends. So no two
+//! threads run at once, and no thread holds the lock of [`State`] between turns.
 
 use std::backtrace::Backtrace;
 use std::cell::Cell;
@@ -19,7 +19,7 @@ use super::{MICROSECOND, MILLISECOND, NEVER, Nanos, SECOND};
 pub(super) type ThreadId = u64;
 
 const MAIN: ThreadId = 0;
-/// What reading a clock costs, so that no two readings are equal.
+/// The time that reading a clock takes, so that no two readings are equal.
 const READING: Nanos = 50;
 
 static STATE: Mutex<Option<State>> = Mutex::new(None);
@@ -45,7 +45,7 @@ pub(super) struct Caller {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// For its turn, which may come from this time on.
+    /// The thread is runnable from this time on.
     Turn(Nanos),
     Futex {
         address: usize,
@@ -76,7 +76,7 @@ pub struct State {
     threads: BTreeMap<ThreadId, Thread>,
     last_thread: ThreadId,
     main_wait: Wait,
-    /// Set while a runtime without work is about to wait: ends its turn.
+    /// Set while an idle runtime is about to park. Waking it ends the runtime's turn.
     pub(super) parking: Option<Waker>,
     /// When the next timer of that runtime is due.
     pub(super) next_timer: Nanos,
@@ -101,8 +101,8 @@ pub fn begin(mut rng: Rng, machines: Vec<Machine>) {
     };
     *STATE.lock().expect("not poisoned") = Some(state);
     become_caller(Caller { thread: MAIN, process: Process { machine: 0, number: 0 } });
-    // The metrics library once compares this clock with the processor's real one, until they agree or
-    // its time is up. While readings are slow, the time is up after the first comparison.
+    // The metrics library calibrates once: it compares this clock with the processor's real one
+    // until they agree or it times out. Slow readings make it time out after the first comparison.
     drop(chainfire::telemetry::NodeMetrics::new());
     with(|state| (state.now, state.reading) = (0, READING));
 }
@@ -138,7 +138,7 @@ pub fn current_machine() -> Option<usize> {
     with(|state| state.is_alive(process)).then_some(process.machine)
 }
 
-/// Has the main thread do `work` as a part of `process`.
+/// Runs `work` on the main thread as part of `process`.
 pub(super) fn within<T>(process: Process, work: impl FnOnce() -> T) -> T {
     let before = CALLER.replace(Some(Caller { thread: MAIN, process }));
     let outcome = work();
@@ -193,7 +193,7 @@ impl State {
         self.last_thread
     }
 
-    /// Ends at most `count` of the waits that match, and returns their number.
+    /// Wakes at most `count` threads whose wait matches, and returns their number.
     pub(super) fn wake(&mut self, count: usize, matches: impl Fn(Wait) -> bool) -> usize {
         let waits = self.threads.values_mut().map(|thread| &mut thread.wait);
         let woken = waits.chain([&mut self.main_wait]).filter(|wait| matches(**wait)).take(count);
@@ -249,7 +249,7 @@ pub(super) fn run_thread(id: ThreadId) {
     }
 }
 
-/// Runs what is left of an ended process until nothing can, and then forgets its threads.
+/// Runs the threads of an ended process until all are blocked, and then discards them.
 pub(super) fn drain(process: Process) {
     while let Some(id) = with(|state| state.helper_of(process)) {
         run_thread(id);

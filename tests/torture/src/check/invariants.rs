@@ -1,4 +1,4 @@
-//! What each workload keeps true by itself: sums, elements of lists, counters, pairs.
+//! The invariants of each workload: account totals, list elements, counters and exclusive pairs.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,7 +15,7 @@ pub fn check(evidence: &Evidence, report: &mut Report) {
     skew(evidence, report);
 }
 
-/// The total is the same wherever all accounts are seen together.
+/// Checks that every consistent view of all accounts has the same total.
 fn bank(evidence: &Evidence, report: &mut Report) {
     let Evidence { names, history, replay } = evidence;
     let accounts: Vec<Key> = (0..ACCOUNTS).map(|a| names.key(&format!("b/{a}"))).collect();
@@ -31,7 +31,7 @@ fn bank(evidence: &Evidence, report: &mut Report) {
     for op in history.iter().filter(|op| bank(op.outcome, op.workload)) {
         for pairs in [&op.observed, &op.before] {
             if pairs.len() >= accounts.len() && total(pairs).is_some_and(|t| t != ACCOUNTS_TOTAL) {
-                let text = format!("{:?} {}", total(pairs), evidence.say(op));
+                let text = format!("{:?} {}", total(pairs), evidence.describe(op));
                 report.violation("bank-total", text);
             }
         }
@@ -49,7 +49,7 @@ fn bank(evidence: &Evidence, report: &mut Report) {
     }
 }
 
-/// An acknowledged element of a list is there once, from then on.
+/// Checks that each acknowledged element occurs exactly once in the final list.
 fn lists(evidence: &Evidence, report: &mut Report) {
     let Evidence { names, history, replay } = evidence;
     let mut acknowledged: HashMap<Key, Vec<(u64, String)>> = HashMap::new();
@@ -81,7 +81,7 @@ fn lists(evidence: &Evidence, report: &mut Report) {
     }
 }
 
-/// A counter's version is the number of puts.
+/// Checks that a counter's version equals the number of puts.
 fn counters(evidence: &Evidence, report: &mut Report) {
     for (key, list) in &evidence.replay.keys {
         let name = evidence.names.key_name(*key);
@@ -97,7 +97,7 @@ fn counters(evidence: &Evidence, report: &mut Report) {
     }
 }
 
-/// Of a pair at most one key is ever set.
+/// Checks that at most one key of each pair is ever set.
 fn skew(evidence: &Evidence, report: &mut Report) {
     let mut set: HashMap<String, u32> = HashMap::new();
     for key in evidence.replay.keys.keys() {

@@ -1,7 +1,8 @@
-//! Locks: one holder at a time, and what a lock protects is written by its holder only.
+//! Lock checks: a lock has one holder at a time, and only the holder writes the key that it
+//! protects.
 //!
-//! Whoever holds a lock or waits for it has a key, and the revision that created it is its token. The
-//! oldest key there is has the lock.
+//! Each holder or waiter has a key, whose create revision is its fencing token. The oldest existing
+//! key holds the lock.
 
 use std::collections::HashMap;
 
@@ -10,7 +11,7 @@ use super::{Evidence, Report};
 use crate::history::{Op, Workload};
 use crate::workload::{GUARDED, LOCKED};
 
-/// A key of a lock: the revisions that created and deleted it.
+/// The revisions that created and deleted the key of one holder or waiter.
 struct Turn {
     token: u64,
     end: u64,
@@ -33,7 +34,7 @@ pub fn check(evidence: &Evidence, timeline: &Timeline, report: &mut Report) {
     tokens_grow(evidence, report);
 }
 
-/// The lock that a key belongs to.
+/// Returns the name of the lock that a key belongs to.
 fn lock_of(name: &str) -> Option<&str> {
     Some(name.strip_prefix(LOCKED)?.split_once('/')?.0)
 }
@@ -51,7 +52,7 @@ fn turns(evidence: &Evidence) -> HashMap<String, Vec<Turn>> {
     turns
 }
 
-/// Those who came before `token` to the lock of an operation's key.
+/// Returns the turns before `token` at the lock that `key` belongs to.
 fn earlier<'a>(
     evidence: &Evidence,
     turns: &'a HashMap<String, Vec<Turn>>,
@@ -63,7 +64,7 @@ fn earlier<'a>(
     all.into_iter().flatten().filter(move |turn| turn.token < token)
 }
 
-/// A lock is taken once every earlier key is gone.
+/// Checks that a lock is acquired only after every earlier key is deleted.
 fn taken_in_turn(
     evidence: &Evidence,
     turns: &HashMap<String, Vec<Turn>>,
@@ -72,15 +73,15 @@ fn taken_in_turn(
     report: &mut Report,
 ) {
     for turn in earlier(evidence, turns, op.puts[0].0, op.revision) {
-        if timeline.not_yet(turn.end) > op.ret {
-            let text = format!("{} while {} had it", evidence.say(op), turn.token);
+        if timeline.lower_bound(turn.end) > op.ret {
+            let text = format!("{} while {} had it", evidence.describe(op), turn.token);
             report.violation("lock-held-by-two", text);
         }
     }
 }
 
-/// A guarded write is made while its key is the oldest. That the key is there at all is checked for
-/// every compare.
+/// Checks that a guarded write happens while its lock key is the oldest. The general check of
+/// compares verifies that the key exists.
 fn write_in_turn(
     evidence: &Evidence,
     turns: &HashMap<String, Vec<Turn>>,
@@ -89,12 +90,12 @@ fn write_in_turn(
 ) {
     let (key, token) = op.compares[0];
     for turn in earlier(evidence, turns, key, token).filter(|turn| turn.end > op.revision) {
-        let text = format!("{} while {} had the lock", evidence.say(op), turn.token);
+        let text = format!("{} while {} had the lock", evidence.describe(op), turn.token);
         report.violation("guarded-write-out-of-turn", text);
     }
 }
 
-/// What a lock protects is written by one holder after the other.
+/// Checks that the fencing tokens written to a protected key never decrease.
 fn tokens_grow(evidence: &Evidence, report: &mut Report) {
     let names = evidence.names;
     for (key, changes) in &evidence.replay.keys {
@@ -119,15 +120,15 @@ mod tests {
     use crate::check::{Replay, check};
     use crate::history::{Key, Kind, Leases, Names, Op, Outcome, Seen, Workload};
 
-    /// Two that take one lock, one after the other, and write what it protects. A revision is as old as
-    /// its number says.
-    struct Story {
+    /// A history in which two clients acquire one lock and write the key that it protects. Revision
+    /// `n` is created at time `10 * n`.
+    struct Scenario {
         names: Names,
         history: Vec<Op>,
         replay: Replay,
     }
 
-    impl Story {
+    impl Scenario {
         fn new() -> Self {
             let replay = Replay { complete: true, ..Replay::default() };
             Self { names: Names::default(), history: vec![], replay }
@@ -143,11 +144,11 @@ mod tests {
             self.replay.last = self.replay.last.max(revision);
         }
 
-        /// Takes the lock with the token `token`, and is told at the time of revision `told`.
-        fn take(&mut self, token: u64, told: u64) -> Key {
+        /// Acquires the lock with `token`. The response arrives at the time of revision `returned`.
+        fn take(&mut self, token: u64, returned: u64) -> Key {
             let key = self.names.key(&format!("k/0/{token}"));
             self.put(key, token, "", vec![]);
-            self.history.last_mut().expect("just put").ret = told * 10 + 5;
+            self.history.last_mut().expect("just put").ret = returned * 10 + 5;
             key
         }
 
@@ -162,35 +163,35 @@ mod tests {
     }
 
     #[test]
-    fn holders_that_take_turns_are_right() {
-        let mut story = Story::new();
-        let first = story.take(2, 2);
-        let second = story.take(3, 6);
-        story.write(4, first, 2);
-        story.replay.add(first, 5, None);
-        story.write(7, second, 3);
-        assert_eq!(story.kinds(), "");
+    fn consecutive_holders_pass() {
+        let mut scenario = Scenario::new();
+        let first = scenario.take(2, 2);
+        let second = scenario.take(3, 6);
+        scenario.write(4, first, 2);
+        scenario.replay.add(first, 5, None);
+        scenario.write(7, second, 3);
+        assert_eq!(scenario.kinds(), "");
     }
 
     #[test]
-    fn a_stale_write_that_got_through_is_found() {
-        let mut story = Story::new();
-        let first = story.take(2, 2);
-        let second = story.take(3, 6);
-        story.replay.add(first, 5, None);
-        story.write(7, second, 3);
-        story.write(8, first, 2);
-        assert_eq!(story.kinds(), "compare-held-wrongly:1 fencing-token-goes-back:1");
+    fn an_applied_stale_write_is_flagged() {
+        let mut scenario = Scenario::new();
+        let first = scenario.take(2, 2);
+        let second = scenario.take(3, 6);
+        scenario.replay.add(first, 5, None);
+        scenario.write(7, second, 3);
+        scenario.write(8, first, 2);
+        assert_eq!(scenario.kinds(), "compare-held-wrongly:1 fencing-token-goes-back:1");
     }
 
     #[test]
-    fn two_holders_at_a_time_are_found() {
-        let mut story = Story::new();
-        let first = story.take(2, 2);
-        let second = story.take(3, 4);
-        story.write(5, second, 3);
-        story.write(6, first, 2);
-        let kinds = story.kinds();
+    fn concurrent_holders_are_flagged() {
+        let mut scenario = Scenario::new();
+        let first = scenario.take(2, 2);
+        let second = scenario.take(3, 4);
+        scenario.write(5, second, 3);
+        scenario.write(6, first, 2);
+        let kinds = scenario.kinds();
         for kind in ["guarded-write-out-of-turn:1", "lock-held-by-two:1", "fencing-token-goes-back"]
         {
             assert!(kinds.contains(kind), "{kinds}");

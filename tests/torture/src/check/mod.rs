@@ -1,7 +1,7 @@
 //! The checks: strict serializability by revision, and linearizability of each register by search.
 //!
-//! A violation is a fact about what clients saw. Nothing here knows which faults were at work: a
-//! node may refuse to start, heal itself or be away, and no answer may be wrong.
+//! A violation depends only on what clients observed. The checks do not know which faults were
+//! injected: a node may refuse to start, repair itself or be down, but no response may be wrong.
 
 mod invariants;
 mod leases;
@@ -23,25 +23,26 @@ use timeline::Timeline;
 pub use replay::Replay;
 pub use watches::check as check_watches;
 
-/// How many violations of a kind are kept in words.
+/// The number of violations of each kind whose description is kept.
 const TEXTS_MAX: usize = 6;
 
-/// What the checks found.
+/// The result of the checks.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// By kind: how many, and some of them in words.
+    /// For each kind of violation, the count and the first few descriptions.
     pub violations: BTreeMap<&'static str, (u64, Vec<String>)>,
-    /// Registers that were searched.
+    /// The number of registers that were searched.
     pub searched: u64,
-    /// Registers whose search gave up.
+    /// The number of registers whose search exceeded its limits.
     pub undecided: u64,
-    /// Serializable reads that went back across a restart of their node: how many, how far.
+    /// Serializable reads that went back across a restart of their node: their count, and the
+    /// largest distance in revisions.
     pub went_back: (u64, u64),
-    /// Leases that ended by themselves, as far as is known when they had to.
+    /// The number of leases that were seen to expire and whose deadline is known.
     pub leases_ended: u64,
-    /// How much longer than its time one lived at most, beside the time without a leader.
-    pub lease_latest_ms: i64,
-    /// Writes that a lock's guard kept out: their holder had lost it.
+    /// The longest time by which a lease outlived its TTL, excluding time without a leader.
+    pub lease_overrun_max_ms: i64,
+    /// The number of guarded writes that were rejected because their client had lost the lock.
     pub stale_writes_refused: u64,
 }
 
@@ -63,7 +64,7 @@ impl Report {
     }
 }
 
-/// What every check reads.
+/// The input of every check.
 struct Evidence<'a> {
     names: &'a Names,
     history: &'a [Op],
@@ -71,7 +72,7 @@ struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    fn say(&self, op: &Op) -> String {
+    fn describe(&self, op: &Op) -> String {
         op.describe(self.names)
     }
 }
@@ -91,7 +92,7 @@ pub fn check(names: &Names, history: &[Op], leases: &Leases, replay: &Replay) ->
     report
 }
 
-/// Whether two sights of a version agree; an unknown version (0) agrees with any.
+/// Returns whether two observations of a key agree. An unknown version (0) matches any version.
 fn same(a: Option<Seen>, b: Option<Seen>) -> bool {
     match (a, b) {
         (None, None) => true,

@@ -1,4 +1,4 @@
-//! Order in time: nothing goes back, nothing is seen before it was asked for.
+//! Real-time order checks: revisions never go back, and no write is observed before it was sent.
 
 use std::collections::HashMap;
 
@@ -6,8 +6,8 @@ use super::revisions::Placed;
 use super::{Evidence, Report};
 use crate::history::{Kind, NO_PROCESS, OPEN, Outcome};
 
-/// What returned before another was called must not have a later revision; a write has a later
-/// one than all before it.
+/// Checks that an operation's revision is at least that of every operation that returned before it
+/// was called. The revision of a write must be strictly greater.
 pub fn real_time(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
     let history = evidence.history;
     let mut by_return: Vec<&Placed> = placed.iter().filter(|p| history[p.op].ret != OPEN).collect();
@@ -31,13 +31,15 @@ pub fn real_time(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
                 _ => "stale-refused-transaction",
             };
             let (late, earlier) = (&history[p.op], &history[t.op]);
-            report
-                .violation(kind, format!("{} after {}", evidence.say(late), evidence.say(earlier)));
+            report.violation(
+                kind,
+                format!("{} after {}", evidence.describe(late), evidence.describe(earlier)),
+            );
         }
     }
 }
 
-/// Nothing is seen before it was asked for.
+/// Checks that no operation observes a write that was sent after the operation returned.
 pub fn future(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
     let history = evidence.history;
     let mut writes: Vec<(u64, u64)> =
@@ -51,20 +53,20 @@ pub fn future(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
     for op in history.iter().filter(|op| op.outcome == Outcome::Ok && op.kind != Kind::Historic) {
         let seen = writes.partition_point(|(revision, _)| *revision <= op.revision);
         if seen > 0 && writes[seen - 1].1 > op.ret {
-            report.violation("seen-before-asked-for", evidence.say(op));
+            report.violation("seen-before-asked-for", evidence.describe(op));
         }
     }
 }
 
-/// A node never goes back while its process lives.
+/// Checks that serializable reads from one process never go back to an earlier revision.
 pub fn serializable_reads(evidence: &Evidence, report: &mut Report) {
     let history = evidence.history;
     let mut by_slot: HashMap<usize, Vec<usize>> = HashMap::new();
     let mut by_process: HashMap<(usize, u32), Vec<usize>> = HashMap::new();
     for (i, op) in history.iter().enumerate() {
-        let says =
+        let is_ordered =
             op.outcome == Outcome::Ok && op.kind == Kind::Serializable && op.process != NO_PROCESS;
-        if let Some(pin) = op.pin.filter(|_| says) {
+        if let Some(pin) = op.pin.filter(|_| is_ordered) {
             by_slot.entry(pin).or_default().push(i);
             by_process.entry((pin, op.process)).or_default().push(i);
         }
@@ -92,7 +94,8 @@ pub fn serializable_reads(evidence: &Evidence, report: &mut Report) {
                 top = top.max(history[r].revision);
             }
             if history[i].revision < top {
-                let text = format!("slot {pin} showed {top} before {}", evidence.say(&history[i]));
+                let text =
+                    format!("slot {pin} showed {top} before {}", evidence.describe(&history[i]));
                 report.violation("serializable-read-goes-back", text);
             }
         }

@@ -1,12 +1,12 @@
-//! Each register's operations as events, whose order is searched for.
+//! Converts each register's operations to events, and searches for a linearization of them.
 
 use std::collections::{HashMap, HashSet};
 
-use super::search::{Event, Step, linearizable, shrink};
+use super::search::{Event, RegisterOp, linearizable, shrink};
 use super::{Evidence, Report};
 use crate::history::{Key, Kind, OPEN, Observation, Op, Outcome, Value, Workload};
 
-/// The client that writes before all others begin.
+/// The client that writes the initial data.
 pub const FIRST_CLIENT: u32 = 0;
 
 pub fn check(evidence: &Evidence, report: &mut Report) {
@@ -16,10 +16,10 @@ pub fn check(evidence: &Evidence, report: &mut Report) {
             Some(true) => {}
             None => report.undecided += 1,
             Some(false) => {
-                let say = |e: &Event| {
-                    format!("\n      {:?} {}", e.step, evidence.say(&evidence.history[e.op]))
+                let describe = |e: &Event| {
+                    format!("\n      {:?} {}", e.step, evidence.describe(&evidence.history[e.op]))
                 };
-                let some: String = shrink(&events).iter().map(say).collect();
+                let some: String = shrink(&events).iter().map(describe).collect();
                 let text = format!("{}: {some}", evidence.names.key_name(key));
                 report.violation("not-linearizable", text);
             }
@@ -27,29 +27,30 @@ pub fn check(evidence: &Evidence, report: &mut Report) {
     }
 }
 
-/// What was seen anywhere: needed to say in values what compares say in revisions.
-struct Sights {
+/// The values that clients observed. They translate the revisions in compares into values.
+struct Observations {
     at: HashMap<(Key, u64), Value>,
     observed: HashSet<Value>,
 }
 
-impl Sights {
+impl Observations {
     fn new(history: &[Op]) -> Self {
-        let mut sights = Self { at: HashMap::new(), observed: HashSet::new() };
+        let mut observations = Self { at: HashMap::new(), observed: HashSet::new() };
         for op in history {
             for (key, seen) in op.observed.iter().chain(&op.before) {
                 let Some(s) = seen else { continue };
-                sights.at.insert((*key, s.mod_revision), s.value);
+                observations.at.insert((*key, s.mod_revision), s.value);
                 if op.outcome == Outcome::Ok {
-                    sights.observed.insert(s.value);
+                    observations.observed.insert(s.value);
                 }
             }
         }
-        sights
+        observations
     }
 
-    /// What a write did to its register; none when nobody can tell that it did anything.
-    fn write(&self, key: Key, op: &Op) -> Option<Step> {
+    /// Returns a write's effect on its register, or `None` if its outcome is unknown and no client
+    /// observed its value.
+    fn write(&self, key: Key, op: &Op) -> Option<RegisterOp> {
         let unknown = op.outcome == Outcome::Unknown;
         let to = op.puts.first().map_or(0, |put| put.1);
         if unknown && to != 0 && !self.observed.contains(&to) {
@@ -57,8 +58,8 @@ impl Sights {
         }
         let Some((_, revision)) = op.compares.first() else {
             return Some(match value_of(&op.before) {
-                Some(before) if !unknown => Step::Swap(before, to),
-                _ => Step::Put(to),
+                Some(before) if !unknown => RegisterOp::Swap(before, to),
+                _ => RegisterOp::Put(to),
             });
         };
         let from = match revision {
@@ -66,32 +67,32 @@ impl Sights {
             revision => self.at.get(&(key, *revision)).copied().unwrap_or(Value::MAX),
         };
         Some(if unknown {
-            Step::CasUnknown(from, to)
+            RegisterOp::CasUnknown(from, to)
         } else if op.held {
-            Step::Cas(from, to)
+            RegisterOp::Cas(from, to)
         } else {
-            Step::CasFailed(from, value_of(&op.observed).unwrap_or(0))
+            RegisterOp::CasFailed(from, value_of(&op.observed).unwrap_or(0))
         })
     }
 }
 
-/// The value of the first observation; 0 is "none".
+/// Returns the value of the first observation. The value 0 means that the key did not exist.
 fn value_of(list: &[Observation]) -> Option<Value> {
     list.first().map(|(_, seen)| seen.map_or(0, |s| s.value))
 }
 
 fn events(history: &[Op]) -> HashMap<Key, Vec<Event>> {
-    let sights = Sights::new(history);
+    let observations = Observations::new(history);
     let mut by_key: HashMap<Key, Vec<Event>> = HashMap::new();
     for (i, op) in history.iter().enumerate() {
-        let mut push = |key: Key, step: Step| {
+        let mut push = |key: Key, step: RegisterOp| {
             let ret = if op.outcome == Outcome::Unknown { OPEN } else { op.ret };
             by_key.entry(key).or_default().push(Event { call: op.call, ret, step, op: i });
         };
         if op.client == FIRST_CLIENT && op.workload == Workload::Set {
-            // What was there before the clients began.
+            // The initial data.
             for (key, value) in &op.puts {
-                push(*key, Step::Put(*value));
+                push(*key, RegisterOp::Put(*value));
             }
             continue;
         }
@@ -103,11 +104,11 @@ fn events(history: &[Op]) -> HashMap<Key, Vec<Event>> {
         let deleted = op.deletes.first().copied();
         let Some(key) = put.or(deleted).or(op.observed.first().map(|o| o.0)) else { continue };
         if op.kind == Kind::Write {
-            if let Some(step) = sights.write(key, op) {
+            if let Some(step) = observations.write(key, op) {
                 push(key, step);
             }
         } else if op.outcome == Outcome::Ok {
-            push(key, Step::Read(value_of(&op.observed).unwrap_or(0)));
+            push(key, RegisterOp::Read(value_of(&op.observed).unwrap_or(0)));
         }
     }
     by_key

@@ -1,4 +1,4 @@
-//! What the cluster says happened: every version of every key.
+//! The cluster's own history: every version of every key.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,10 +7,11 @@ use crate::history::{Key, Op, Outcome, Seen, Value};
 /// Every version of every key, in order of revisions.
 #[derive(Clone, Default)]
 pub struct Replay {
-    /// Read back from the cluster, revision by revision (else: put together from what was seen).
+    /// Whether it was read back from the cluster revision by revision. Otherwise it was
+    /// reconstructed from the clients' observations.
     pub complete: bool,
     pub last: u64,
-    /// The revisions of each key and what it became.
+    /// For each key, the revisions that changed it and its state after each.
     pub keys: HashMap<Key, Vec<(u64, Option<Seen>)>>,
 }
 
@@ -19,7 +20,7 @@ impl Replay {
         self.keys.entry(key).or_default().push((revision, seen));
     }
 
-    /// Adds changes and puts all in order.
+    /// Adds changes and sorts the result by revision.
     pub fn add_all(&mut self, changes: Vec<(Key, u64, Option<Seen>)>) {
         for (key, revision, seen) in changes {
             self.add(key, revision, seen);
@@ -37,19 +38,19 @@ impl Replay {
         }
     }
 
-    /// What a key was at a revision.
+    /// Returns the state of a key at a revision.
     pub fn at(&self, key: Key, revision: u64) -> Option<Seen> {
         let list = self.keys.get(&key)?;
         let after = list.partition_point(|(r, _)| *r <= revision);
         if after == 0 { None } else { list[after - 1].1 }
     }
 
-    /// Every value that was applied.
+    /// Returns every value that was applied.
     pub fn values(&self) -> HashSet<Value> {
         self.keys.values().flatten().filter_map(|change| Some(change.1?.value)).collect()
     }
 
-    /// From acknowledged writes and from what reads saw.
+    /// Reconstructs a partial history from acknowledged writes and the results of reads.
     pub fn from_seen(history: &[Op]) -> Self {
         let mut replay = Self::default();
         let mut known: HashSet<(Key, u64)> = HashSet::new();

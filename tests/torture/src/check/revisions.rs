@@ -1,11 +1,11 @@
-//! Every acknowledged operation, held against the history that the cluster tells.
+//! Checks every acknowledged operation against the history read back from the cluster.
 
 use std::collections::{HashMap, HashSet};
 
 use super::{Evidence, Report, same};
 use crate::history::{Key, Kind, Op, Outcome, Value};
 
-/// An operation at the revision that it surely took place at.
+/// An operation and the revision at which it is known to have taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Placed {
     pub revision: u64,
@@ -14,7 +14,7 @@ pub struct Placed {
     pub changed: bool,
 }
 
-/// Values and where the cluster says that they were applied.
+/// For each value, the keys and revisions at which the cluster applied it.
 type Applied = HashMap<Value, Vec<(Key, u64)>>;
 
 pub fn check(evidence: &Evidence, report: &mut Report) -> Vec<Placed> {
@@ -39,7 +39,7 @@ pub fn check(evidence: &Evidence, report: &mut Report) -> Vec<Placed> {
     placed
 }
 
-/// Where each value was applied; a value is applied once, at the revision that it says.
+/// Returns where each value was applied. Checks that it was applied once, at its mod revision.
 fn applied_values(evidence: &Evidence, report: &mut Report) -> Applied {
     let names = evidence.names;
     let mut applied = Applied::new();
@@ -67,7 +67,7 @@ fn applied_values(evidence: &Evidence, report: &mut Report) -> Applied {
 struct Checks<'a> {
     evidence: &'a Evidence<'a>,
     applied: &'a Applied,
-    /// Keys that a delete of unknown outcome may have taken away at any time.
+    /// Keys that a delete with an unknown outcome may have removed at any time.
     doubtful: HashSet<Key>,
     owners: HashMap<u64, usize>,
     placed: Vec<Placed>,
@@ -104,14 +104,14 @@ impl<'a> Checks<'a> {
                 replay.at(*key, op.revision).map_or(0, |s| s.mod_revision) == *m
             };
             if !op.held && replay.complete && op.compares.iter().all(held) {
-                report.violation("compare-failed-wrongly", self.evidence.say(op));
+                report.violation("compare-failed-wrongly", self.evidence.describe(op));
             }
         }
         let never = op.outcome == Outcome::Failed || (op.outcome == Outcome::Ok && !op.held);
         for (_, value) in &op.puts {
             let Some(places) = self.applied.get(value) else { continue };
             if never {
-                let text = format!("{} at {places:?}", self.evidence.say(op));
+                let text = format!("{} at {places:?}", self.evidence.describe(op));
                 report.violation("refused-and-applied", text);
             } else if op.outcome == Outcome::Unknown {
                 self.place(i, places[0].1, true);
@@ -122,24 +122,24 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// An acknowledged change has its revision for itself, and the history has it.
+    /// Checks that an acknowledged change has a unique revision and is in the cluster's history.
     fn change(&mut self, i: usize, op: &Op, report: &mut Report) {
         let Evidence { names, history, replay } = self.evidence;
-        let say = |op: &Op| self.evidence.say(op);
+        let describe = |op: &Op| self.evidence.describe(op);
         if let Some(other) = self.owners.insert(op.revision, i) {
-            let text = format!("{} and {}", say(&history[other]), say(op));
+            let text = format!("{} and {}", describe(&history[other]), describe(op));
             report.violation("revision-not-unique", text);
         }
         for (key, value) in &op.puts {
             let there = replay.at(*key, op.revision);
             if there.is_none_or(|s| s.value != *value || s.mod_revision != op.revision) {
-                let text = format!("{} but the history has {there:?}", say(op));
+                let text = format!("{} but the history has {there:?}", describe(op));
                 report.violation("acknowledged-write-lost", text);
             }
         }
         for key in &op.deletes {
             if let Some(there) = replay.at(*key, op.revision) {
-                let text = format!("{} but the history has {there:?}", say(op));
+                let text = format!("{} but the history has {there:?}", describe(op));
                 report.violation("acknowledged-write-lost", text);
             }
         }
@@ -147,20 +147,20 @@ impl<'a> Checks<'a> {
             let before = replay.at(*key, op.revision - 1).map_or(0, |s| s.mod_revision);
             if before != *m && self.sure(*key) {
                 let key = names.key_name(*key);
-                let text = format!("{}: before it {key} was at {before}", say(op));
+                let text = format!("{}: before it {key} was at {before}", describe(op));
                 report.violation("compare-held-wrongly", text);
             }
         }
         self.place(i, op.revision, true);
     }
 
-    /// What a write says was there before it.
+    /// Checks the previous values that a write returned.
     fn before(&self, op: &Op, report: &mut Report) {
         let at = if op.changed() { op.revision - 1 } else { op.revision };
         for (key, seen) in &op.before {
             let there = self.evidence.replay.at(*key, at);
             if !same(*seen, there) && self.sure(*key) {
-                let text = format!("{}: the history has {there:?}", self.evidence.say(op));
+                let text = format!("{}: the history has {there:?}", self.evidence.describe(op));
                 report.violation("previous-pair", text);
             }
         }
@@ -179,7 +179,7 @@ impl<'a> Checks<'a> {
             };
             let key = self.evidence.names.key_name(*key);
             let at = op.revision;
-            let text = format!("{}: {key} at {at} is {there:?}", self.evidence.say(op));
+            let text = format!("{}: {key} at {at} is {there:?}", self.evidence.describe(op));
             report.violation(kind, text);
         }
         if op.kind == Kind::Linearizable {

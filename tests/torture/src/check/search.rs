@@ -1,4 +1,4 @@
-//! Wing and Gong's search for an order of operations, with Lowe's memory of configurations.
+//! Wing and Gong's linearizability search, with Lowe's memoization of configurations.
 //!
 //! Wing, Gong: Testing and verifying concurrent objects (1993). Lowe: Testing for linearizability
 //! (2017). An operation that never returned may take effect at any time after its call, or never.
@@ -7,23 +7,23 @@ use std::collections::HashSet;
 
 use crate::history::{OPEN, Value};
 
-/// Steps and configurations after which a search gives up.
+/// The numbers of steps and configurations after which a search gives up.
 const STEPS_MAX: u64 = 3_000_000;
 const CONFIGURATIONS_MAX: usize = 1_500_000;
-/// Events shown of a history without an order.
+/// The number of events that are printed for a history that is not linearizable.
 const SHOWN_MAX: usize = 12;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Step {
+pub enum RegisterOp {
     Read(Value),
     Put(Value),
-    /// A put that saw what was before.
+    /// A put that returned the previous value: the previous value, then the new one.
     Swap(Value, Value),
-    /// From, to; held.
+    /// A successful compare-and-swap: the expected value, then the new one.
     Cas(Value, Value),
-    /// From, what was seen instead.
+    /// A failed compare-and-swap: the expected value, then the observed one.
     CasFailed(Value, Value),
-    /// Held if it could.
+    /// A compare-and-swap with an unknown outcome. It succeeds if the expected value matches.
     CasUnknown(Value, Value),
 }
 
@@ -31,24 +31,24 @@ pub enum Step {
 pub struct Event {
     pub call: u64,
     pub ret: u64,
-    pub step: Step,
-    /// Its operation in the history.
+    pub step: RegisterOp,
+    /// The index of its operation in the history.
     pub op: usize,
 }
 
-/// The register after a step; none when the step cannot take place here.
-fn apply(state: Value, step: Step) -> Option<Value> {
+/// Returns the register's value after a step, or `None` if the step is impossible in this state.
+fn apply(state: Value, step: RegisterOp) -> Option<Value> {
     match step {
-        Step::Read(value) => (state == value).then_some(value),
-        Step::Put(value) => Some(value),
-        Step::Swap(before, value) => (state == before).then_some(value),
-        Step::Cas(from, to) => (state == from).then_some(to),
-        Step::CasFailed(from, seen) => (state == seen && state != from).then_some(state),
-        Step::CasUnknown(from, to) => Some(if state == from { to } else { state }),
+        RegisterOp::Read(value) => (state == value).then_some(value),
+        RegisterOp::Put(value) => Some(value),
+        RegisterOp::Swap(before, value) => (state == before).then_some(value),
+        RegisterOp::Cas(from, to) => (state == from).then_some(to),
+        RegisterOp::CasFailed(from, seen) => (state == seen && state != from).then_some(state),
+        RegisterOp::CasUnknown(from, to) => Some(if state == from { to } else { state }),
     }
 }
 
-/// The shortest prefix (by returns) that has no order, its last events.
+/// Returns the last events of the shortest prefix, by return time, that is not linearizable.
 pub fn shrink(events: &[Event]) -> Vec<Event> {
     let mut sorted = events.to_vec();
     sorted.sort_by_key(|event| event.ret);
@@ -64,7 +64,7 @@ pub fn shrink(events: &[Event]) -> Vec<Event> {
     shortest.split_off(skip)
 }
 
-/// What was known at `end`: what returns later has not returned.
+/// Returns the history as of `end`. Operations that return later are treated as pending.
 fn prefix(events: &[Event], end: u64) -> Vec<Event> {
     let mut known = vec![];
     for event in events.iter().filter(|event| event.call <= end) {
@@ -72,11 +72,11 @@ fn prefix(events: &[Event], end: u64) -> Vec<Event> {
         if event.ret > end {
             event.ret = OPEN;
             event.step = match event.step {
-                // It only read: it says nothing yet.
-                Step::Read(_) | Step::CasFailed(..) => continue,
-                Step::Swap(_, to) => Step::Put(to),
-                Step::Cas(from, to) => Step::CasUnknown(from, to),
-                step @ (Step::Put(_) | Step::CasUnknown(..)) => step,
+                // A pending read constrains nothing.
+                RegisterOp::Read(_) | RegisterOp::CasFailed(..) => continue,
+                RegisterOp::Swap(_, to) => RegisterOp::Put(to),
+                RegisterOp::Cas(from, to) => RegisterOp::CasUnknown(from, to),
+                step @ (RegisterOp::Put(_) | RegisterOp::CasUnknown(..)) => step,
             };
         }
         known.push(event);
@@ -84,9 +84,10 @@ fn prefix(events: &[Event], end: u64) -> Vec<Event> {
     known
 }
 
-/// Calls and returns in order of time, as a doubly linked list from which operations are taken.
+/// Calls and returns in time order, as a doubly linked list from which linearized operations are
+/// removed.
 struct Timeline {
-    /// (Time, whether a return, event).
+    /// The time, whether the point is a return, and the index of the event.
     points: Vec<(u64, bool, usize)>,
     next: Vec<usize>,
     previous: Vec<usize>,
@@ -103,7 +104,7 @@ impl Timeline {
         points.sort_by_key(|(time, is_return, _)| (*time, *is_return));
         let head = points.len();
         let mut next: Vec<usize> = (1..=head).collect();
-        // The last point leads to the end, which lies behind the head.
+        // The last point links to the end marker, whose index follows the head's.
         next[head - 1] = head + 1;
         next.push(0);
         let previous = std::iter::once(head).chain(0..head).collect();
@@ -136,13 +137,13 @@ impl Timeline {
         }
     }
 
-    /// The event called here; none at a return or at the end.
+    /// Returns the event that is called at this point, or `None` at a return or at the end.
     fn call(&self, at: usize) -> Option<usize> {
         self.points.get(at).filter(|point| !point.1).map(|point| point.2)
     }
 }
 
-/// Whether the events have an order; none when the search gave up.
+/// Returns whether the events are linearizable, or `None` if the search gave up.
 pub fn linearizable(events: &[Event]) -> Option<bool> {
     if events.is_empty() {
         return Some(true);
@@ -162,7 +163,7 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
             return None;
         }
         let Some(i) = timeline.call(at) else {
-            // A dead end: the last one taken goes back.
+            // A dead end: backtrack by undoing the last linearized operation.
             let Some((point, before)) = stack.pop() else { return Some(false) };
             let i = timeline.points[point].2;
             state = before;
@@ -195,25 +196,25 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
 mod tests {
     use super::*;
 
-    fn event(call: u64, ret: u64, step: Step) -> Event {
+    fn event(call: u64, ret: u64, step: RegisterOp) -> Event {
         Event { call, ret, step, op: 0 }
     }
 
     #[test]
-    fn known_histories_are_judged_right() {
-        let put = |call, ret, value| event(call, ret, Step::Put(value));
-        let read = |call, ret, value| event(call, ret, Step::Read(value));
-        let cas = |call, ret, from, to| event(call, ret, Step::Cas(from, to));
+    fn known_histories_are_classified_correctly() {
+        let put = |call, ret, value| event(call, ret, RegisterOp::Put(value));
+        let read = |call, ret, value| event(call, ret, RegisterOp::Read(value));
+        let cas = |call, ret, from, to| event(call, ret, RegisterOp::Cas(from, to));
         let right = [
             vec![put(0, 10, 1), read(11, 12, 1)],
             vec![put(0, 10, 1), read(5, 6, 0), read(7, 8, 1)],
             // An open put may take effect at any later time, or never.
             vec![put(0, OPEN, 1), put(2, 3, 2), read(11, 12, 2), read(13, 14, 1)],
             vec![put(0, OPEN, 1), read(11, 12, 0)],
-            vec![put(0, 1, 1), cas(2, 9, 1, 2), event(3, 8, Step::CasFailed(1, 2))],
+            vec![put(0, 1, 1), cas(2, 9, 1, 2), event(3, 8, RegisterOp::CasFailed(1, 2))],
             vec![
                 put(0, 1, 1),
-                event(2, OPEN, Step::CasUnknown(1, 2)),
+                event(2, OPEN, RegisterOp::CasUnknown(1, 2)),
                 read(5, 6, 1),
                 read(7, 8, 2),
             ],
@@ -224,10 +225,10 @@ mod tests {
         let wrong = [
             vec![put(0, 10, 1), read(11, 12, 0)],
             vec![put(0, 10, 1), read(5, 6, 1), read(7, 8, 0)],
-            // Once it took effect it stays.
+            // An open put takes effect at most once.
             vec![put(0, OPEN, 1), put(2, 3, 2), read(11, 12, 1), read(13, 14, 2)],
             vec![put(0, 1, 1), cas(2, 9, 1, 2), cas(3, 8, 1, 3)],
-            vec![put(0, 1, 1), event(2, 3, Step::Swap(0, 2))],
+            vec![put(0, 1, 1), event(2, 3, RegisterOp::Swap(0, 2))],
         ];
         for (i, events) in wrong.iter().enumerate() {
             assert_eq!(linearizable(events), Some(false), "history {i}");

@@ -1,11 +1,11 @@
-//! When revisions were made, as far as the clients can tell, and when nobody's writes were taken.
+//! Bounds on when each revision was created, and the periods in which no write was acknowledged.
 
 use crate::history::{Kind, OPEN, Op, Outcome};
 
-/// So long after one acknowledged write the next one is late: the cluster has no leader, or none that
-/// a quorum follows, or the machine is busy.
+/// A gap of this length between acknowledged writes counts as an outage: the cluster has no leader
+/// with a quorum, or the machine is busy.
 const GAP_MIN: u64 = 200_000_000;
-/// A gap so long may have been a change of leaders.
+/// A gap of this length may have been a leader change.
 const CHANGE_MIN: u64 = 500_000_000;
 
 /// Times are nanoseconds since the run began.
@@ -14,7 +14,7 @@ pub struct Timeline {
     calls: Vec<(u64, u64)>,
     /// By revision: the earliest return of an operation at this or a later one.
     returns: Vec<(u64, u64)>,
-    /// From one acknowledged write to the next, where that took long.
+    /// The intervals between acknowledged writes that lasted at least `GAP_MIN`.
     gaps: Vec<(u64, u64)>,
 }
 
@@ -45,20 +45,21 @@ impl Timeline {
         Self { calls, returns, gaps }
     }
 
-    /// A time at which the revision was surely not made yet.
-    pub fn not_yet(&self, revision: u64) -> u64 {
+    /// Returns a time at which the revision certainly did not exist yet.
+    pub fn lower_bound(&self, revision: u64) -> u64 {
         let earlier = self.calls.partition_point(|(at, _)| *at < revision);
         if earlier == 0 { 0 } else { self.calls[earlier - 1].1 }
     }
 
-    /// A time at which it surely was; [`OPEN`] when nobody saw it.
-    pub fn surely(&self, revision: u64) -> u64 {
+    /// Returns a time at which the revision certainly existed, or [`OPEN`] if no client observed
+    /// it.
+    pub fn upper_bound(&self, revision: u64) -> u64 {
         let later = self.returns.partition_point(|(at, _)| *at < revision);
         self.returns.get(later).map_or(OPEN, |(_, ret)| *ret)
     }
 
-    /// How often leaders may have changed between two times, and for how long in all no write was
-    /// acknowledged.
+    /// Returns the number of possible leader changes between two times, and the total time in which
+    /// no write was acknowledged.
     pub fn outages(&self, from: u64, to: u64) -> (u64, u64) {
         let (mut changes, mut time) = (0, 0);
         for (begin, end) in self.gaps.iter().filter(|gap| gap.0 < to && from < gap.1) {
@@ -80,15 +81,15 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_is_between_what_was_seen_before_and_after_it() {
+    fn a_revision_is_bounded_by_the_operations_before_and_after_it() {
         let timeline = Timeline::new(&[op(10, 20, 2), op(15, 40, 4), op(30, 50, 3)]);
-        assert_eq!((timeline.not_yet(2), timeline.surely(2)), (0, 20));
-        assert_eq!((timeline.not_yet(4), timeline.surely(3)), (30, 40));
-        assert_eq!((timeline.not_yet(9), timeline.surely(9)), (30, OPEN));
+        assert_eq!((timeline.lower_bound(2), timeline.upper_bound(2)), (0, 20));
+        assert_eq!((timeline.lower_bound(4), timeline.upper_bound(3)), (30, 40));
+        assert_eq!((timeline.lower_bound(9), timeline.upper_bound(9)), (30, OPEN));
     }
 
     #[test]
-    fn an_outage_counts_as_far_as_it_lies_within() {
+    fn an_outage_is_clipped_to_the_interval() {
         let second = 1_000_000_000;
         let ops = [op(0, second, 2), op(0, 3 * second, 3), op(0, 3 * second + 5, 4)];
         let timeline = Timeline::new(&ops);

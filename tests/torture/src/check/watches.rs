@@ -1,24 +1,24 @@
-//! What watchers were told, held against the history that the cluster tells: every change once, in the
-//! order of revisions, and nothing else.
+//! Checks the watchers' events against the cluster's history: every change is delivered exactly
+//! once, in revision order, and nothing else is delivered.
 
 use std::collections::HashMap;
 
 use super::{Replay, Report, same};
 use crate::history::{Key, Names, Seen};
-use crate::workload::Told;
+use crate::workload::WatchLog;
 
-pub fn check(names: &Names, replay: &Replay, all: &[Told], report: &mut Report) {
-    for told in all {
-        check_one(names, replay, told, report);
+pub fn check(names: &Names, replay: &Replay, all: &[WatchLog], report: &mut Report) {
+    for received in all {
+        check_one(names, replay, received, report);
     }
 }
 
-fn check_one(names: &Names, replay: &Replay, told: &Told, report: &mut Report) {
-    for pair in told.events.windows(2).filter(|pair| pair[0].0 > pair[1].0) {
+fn check_one(names: &Names, replay: &Replay, received: &WatchLog, report: &mut Report) {
+    for pair in received.events.windows(2).filter(|pair| pair[0].0 > pair[1].0) {
         report.violation("watch-out-of-order", format!("{} before {}", pair[0].0, pair[1].0));
     }
     let mut events: HashMap<(Key, u64), Option<Seen>> = HashMap::new();
-    for (revision, key, seen) in &told.events {
+    for (revision, key, seen) in &received.events {
         if events.insert((*key, *revision), *seen).is_some() {
             let text = format!("{} at {revision}", names.key_name(*key));
             report.violation("watch-told-twice", text);
@@ -28,8 +28,8 @@ fn check_one(names: &Names, replay: &Replay, told: &Told, report: &mut Report) {
         return;
     }
     let missed = |revision: u64| {
-        let in_gap = told.gaps.iter().any(|(first, last)| (*first..=*last).contains(&revision));
-        revision <= told.reached && !in_gap
+        let in_gap = received.gaps.iter().any(|(first, last)| (*first..=*last).contains(&revision));
+        revision <= received.reached && !in_gap
     };
     for (key, changes) in &replay.keys {
         for (revision, seen) in changes {

@@ -1,4 +1,4 @@
-//! Clocks of different rate: each node's own, kept in a file that its process maps.
+//! Per-node clocks. Each is controlled through a file that the node's process maps.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -20,7 +20,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// A clock that is right.
+    /// Creates a clock that matches the real one.
     pub(super) fn new(root: &Path, slot: usize) -> Result<Self, String> {
         let path = root.join(format!("clock{slot}"));
         let file = fs::File::options().create(true).truncate(true).write(true).open(&path);
@@ -43,7 +43,7 @@ impl Clock {
         &self.path
     }
 
-    /// The monotonic clock goes on from where it is, at another rate, after a jump ahead.
+    /// Advances the monotonic clock by `jump_ns`, and lets it continue from there at `rate`.
     fn change(&mut self, rate: f64, jump_ns: i64) {
         let now = monotonic_ns();
         let elapsed = (now - self.real_anchor_ns) as f64 * self.rate;
@@ -70,7 +70,7 @@ impl Clock {
 }
 
 impl Cluster {
-    /// Sets how fast a node's clocks run; 1.0 is right.
+    /// Sets the rate of a node's clocks. 1.0 is real time.
     pub fn set_clock_rate(&mut self, slot: usize, rate: f64) {
         if let Some(clock) = &mut self.clocks[slot] {
             let noted = &mut self.world.leases.lock().unwrap().clocks;
@@ -80,7 +80,7 @@ impl Cluster {
         }
     }
 
-    /// All clocks of a node jump ahead, as after a sleep of its machine.
+    /// Advances all clocks of a node, as if its machine had been suspended.
     pub fn jump_clock(&mut self, slot: usize, ms: u64) {
         if let Some(clock) = &mut self.clocks[slot] {
             self.world.leases.lock().unwrap().clocks.jumps.push(self.world.now());
@@ -89,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Sets a node's wall clock apart from what it should be.
+    /// Sets the offset of a node's wall clock.
     pub fn set_wall_offset(&mut self, slot: usize, seconds: i64) {
         if let Some(clock) = &mut self.clocks[slot] {
             clock.wall_offset_ns = seconds * 1_000_000_000;
@@ -98,7 +98,7 @@ impl Cluster {
         }
     }
 
-    /// The wall clock as it should be, the rate right. What the monotonic clock gained it keeps.
+    /// Restores the correct wall clock and rate. The monotonic clock keeps its accumulated offset.
     pub(super) fn reset_clock(&mut self, slot: usize) {
         if let Some(clock) = &mut self.clocks[slot] {
             clock.change(1.0, 0);

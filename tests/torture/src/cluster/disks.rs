@@ -1,4 +1,4 @@
-//! Disks of our own: small file systems that can be full, stall, and lose their power.
+//! Small per-node file systems that can fill up, stall, and lose power.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -9,19 +9,19 @@ use std::process::{Child, Command, Stdio};
 use super::{Cluster, Disk, Loss};
 use crate::system::shell;
 
-/// A frozen file system, which is thawed when this is dropped or the harness dies: a process that
-/// waits for it cannot be killed.
+/// A frozen file system. It is thawed when this is dropped or the harness dies, because a process
+/// that is blocked on it cannot be killed.
 pub struct Hang(Child);
 
 impl Drop for Hang {
     fn drop(&mut self) {
-        // Waiting closes the input of the shell, which then thaws.
+        // Waiting closes the shell's input, and the shell then thaws the file system.
         let _ = self.0.wait();
     }
 }
 
 impl Cluster {
-    /// The directory under which a slot's data directories lie.
+    /// Returns the parent directory of a slot's data directories.
     pub(super) fn disk_root(&self, slot: usize) -> PathBuf {
         self.root.join(format!("disk{slot}"))
     }
@@ -37,21 +37,21 @@ impl Cluster {
     pub fn unmount_all(&self) {
         for slot in 0..self.slots.len() {
             let disk = self.disk_root(slot).display().to_string();
-            // What is not mounted or not frozen needs nothing.
+            // These fail harmlessly if the disk is not frozen or not mounted.
             let _ = shell(&format!("fsfreeze -u {disk}"));
             let _ = shell(&format!("umount {disk}"));
         }
     }
 
-    /// Stops, or lets go on, every write to the disk under a slot.
+    /// Blocks or unblocks every write to a slot's disk.
     pub fn stall_disk(&self, slot: usize, stall: bool) {
         let flag = if stall { "-f" } else { "-u" };
         let disk = self.disk_root(slot);
-        // To let go on what does not stall is no fault.
+        // Thawing a disk that is not frozen fails harmlessly.
         let _ = Command::new("fsfreeze").arg(flag).arg(disk).status();
     }
 
-    /// Stops every write to the disk under a slot for as long as the result lives.
+    /// Blocks every write to a slot's disk until the result is dropped.
     pub fn freeze_disk(&self, slot: usize) -> Result<Hang, String> {
         let disk = self.disk_root(slot).display().to_string();
         let mut thaw = Command::new("sh");
@@ -67,7 +67,7 @@ impl Cluster {
         self.disk_root(slot).with_extension("slow")
     }
 
-    /// Every sync of a slot takes so many seconds from now on.
+    /// Delays every later sync of a slot by `seconds`.
     pub fn slow_disk(&self, slot: usize, seconds: usize) {
         let marker = vec![0; seconds];
         fs::write(self.slow_marker(slot), marker).expect("the directory of the run is writable");
@@ -78,10 +78,10 @@ impl Cluster {
         occupied_bytes(&self.disk_root(slot))
     }
 
-    /// Leaves no byte free.
+    /// Fills all free space on a slot's disk.
     pub fn fill_disk(&self, slot: usize) {
         let fill = self.disk_root(slot).join("fill");
-        // It ends with "no space left", as it shall.
+        // The command is expected to fail with "no space left".
         let _ = shell(&format!("cat /dev/zero > {}", fill.display()));
     }
 
@@ -89,7 +89,7 @@ impl Cluster {
         let _ = fs::remove_file(self.disk_root(slot).join("fill"));
     }
 
-    /// Kills, and takes from the disks what was not safe on them yet.
+    /// Kills the victims and discards data that was not yet durable on their disks.
     pub fn power_cut(&mut self, victims: &[usize], loss: Loss) {
         for slot in victims {
             self.signal(*slot, libc::SIGKILL);
@@ -98,7 +98,7 @@ impl Cluster {
             if self.slots[*slot].disk != Disk::FileSystem {
                 continue;
             }
-            // At once, before the system writes more of what it holds.
+            // Copy the device at once, before the kernel writes back more dirty pages.
             let disk = self.disk_root(*slot).display().to_string();
             if let Err(error) = shell(&format!("cp --sparse=always {disk}.img {disk}.cut")) {
                 self.surprise(error);
@@ -108,13 +108,14 @@ impl Cluster {
             self.kill(*slot);
             match self.slots[*slot].disk {
                 Disk::Plain => {}
-                Disk::Noted | Disk::Lying => self.lose_unsynced(*slot, loss),
+                Disk::Tracked | Disk::Lying => self.lose_unsynced(*slot, loss),
                 Disk::FileSystem => self.swap_file_system(*slot),
             }
         }
     }
 
-    /// The copy of the device takes its place: what the system had not written is gone.
+    /// Replaces the device with its copy, which lacks the pages that the kernel had not written
+    /// back.
     fn swap_file_system(&mut self, slot: usize) {
         let disk = self.disk_root(slot).display().to_string();
         let swapped = shell(&format!(

@@ -1,12 +1,12 @@
-//! The nodes' own logs.
+//! Reads the nodes' log files.
 
 use std::fs;
 
 use super::Cluster;
 
-/// What the logs of a run say.
+/// A summary of the node logs of a run.
 pub struct LogSummary {
-    /// Lines that tell of panics.
+    /// The lines that report panics.
     pub panics: Vec<String>,
     pub errors: u64,
     pub warnings: u64,

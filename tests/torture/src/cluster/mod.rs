@@ -1,10 +1,10 @@
-//! Nodes: processes of the product's own binary, each in a slot with an address of its own.
+//! A cluster of `chainfire serve` processes. Each runs in a slot with its own address.
 
 mod clocks;
 mod disks;
 mod logs;
 mod processes;
-mod questions;
+mod queries;
 mod unsynced;
 
 use std::fs;
@@ -22,38 +22,39 @@ use crate::endpoints::Endpoints;
 use crate::network::{self, Network};
 use crate::random::{Rng, Stream};
 use crate::run;
-use crate::world::Shared;
+use crate::world::SharedWorld;
 use clocks::Clock;
 
 pub use disks::Hang;
 pub use processes::{End, REFUSALS};
 pub use unsynced::Loss;
 
-/// The variable that says which mended fault is back (`src/failpoint/planted.rs` of the crate).
+/// The variable that enables a planted bug (see `src/failpoint/planted.rs` in the main crate).
 const PLANTED_FAULT: &str = "CHAINFIRE_PLANTED_FAULT";
-/// The ports of a slot begin here, ten apart.
+/// The first port of slot 0. Each slot has ten ports.
 const FIRST_PORT: usize = 24_001;
 
-/// What lies under a node's data directory.
+/// The storage under a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disk {
-    /// A directory of the machine's own disk.
+    /// A directory on the host's disk.
     Plain,
-    /// A small file system of its own: it can be full, stall, and lose what it had not written.
+    /// A small dedicated file system. It can fill up, stall, and lose pages that were not written
+    /// back.
     FileSystem,
-    /// Noted write by write: what was not synced can be taken back in any choice of blocks.
-    Noted,
-    /// As noted, and its syncs return before anything is safe.
+    /// The shim logs every write, so that any subset of the unsynced blocks can be undone.
+    Tracked,
+    /// Like `Tracked`, but syncs return without making anything durable.
     Lying,
 }
 
-/// What a run needs of its machines.
+/// The machines that a run needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Machines {
     pub switch: bool,
-    /// Nodes that found the cluster.
+    /// The number of nodes that bootstrap the cluster.
     pub initial_members: usize,
-    /// Places for nodes.
+    /// The number of slots, including spare ones for joins.
     pub slots: usize,
     pub disk: Disk,
     /// The size of a [`Disk::FileSystem`].
@@ -100,24 +101,25 @@ impl Machines {
     }
 }
 
-/// A place for a node: an address, a directory, perhaps a process.
+/// A position for one node: an address, a directory and, while it runs, a process.
 pub struct Slot {
     pub name: String,
     pub dir: PathBuf,
     pub log: PathBuf,
     pub child: Option<Child>,
     pub frozen: bool,
-    /// How it joins; none = a founder.
+    /// The arguments with which it joins, or `None` for an initial member.
     pub join: Option<Vec<String>>,
-    /// Counts the machines that stood here.
+    /// The number of nodes that have joined in this slot.
     pub generation: u32,
-    /// Whether a node shall run here.
+    /// Whether a node should be running here.
     pub wanted: bool,
     pub down_since: Option<Instant>,
     pub disk: Disk,
-    /// It was done something that it may refuse to start with, by name; what.
+    /// A description of the injected damage, if any. A damaged node may exit with a documented
+    /// error.
     pub damaged: Option<String>,
-    /// How often it refused since.
+    /// The number of such exits since the damage.
     pub refusals: u32,
     /// The binary that its node runs.
     pub bin: PathBuf,
@@ -131,12 +133,12 @@ pub struct Cluster {
     pub slots: Vec<Slot>,
     pub initial_members: usize,
     pub network: Option<Arc<Network>>,
-    pub world: Shared,
-    /// What was done and seen, with its time.
+    pub world: SharedWorld,
+    /// Actions and observations, each with its time.
     pub events: Vec<(u64, String)>,
-    /// When faults began: recoveries are measured from here.
+    /// The start time of each fault. Recovery times are measured from these.
     pub faults: Vec<u64>,
-    /// What no fault explains.
+    /// Failures that no injected fault explains.
     pub surprises: Vec<String>,
     /// How processes and requests ended, for the summary.
     pub endings: Vec<String>,
@@ -146,18 +148,18 @@ pub struct Cluster {
     pub environment: Vec<(String, String)>,
     trace: bool,
     clocks: Vec<Option<Clock>>,
-    /// Choices of what an unsynced write becomes.
+    /// Chooses which unsynced writes are lost.
     disk_rng: Rng,
     spawner: mpsc::Sender<Spawn>,
 }
 
-/// A thread that starts processes: they die with the thread that started them, so it lives as long
-/// as this process.
+/// Starts the thread that spawns nodes. A node dies with the thread that spawned it, so this thread
+/// lives as long as the process.
 fn spawner() -> mpsc::Sender<Spawn> {
     let (sender, receiver) = mpsc::channel::<Spawn>();
     std::thread::spawn(move || {
         while let Ok((mut command, reply)) = receiver.recv() {
-            // Whoever asked may be gone.
+            // The caller may be gone.
             let _ = reply.send(command.spawn());
         }
     });
@@ -165,7 +167,11 @@ fn spawner() -> mpsc::Sender<Spawn> {
 }
 
 impl Cluster {
-    pub fn new(arguments: &Arguments, machines: &Machines, world: Shared) -> Result<Self, String> {
+    pub fn new(
+        arguments: &Arguments,
+        machines: &Machines,
+        world: SharedWorld,
+    ) -> Result<Self, String> {
         let (bin, seed, root) = (arguments.bin.clone(), arguments.seed, run::root());
         fs::create_dir_all(&root).map_err(|error| format!("{}: {error}", root.display()))?;
         let keys = root.join("keys");
@@ -255,7 +261,7 @@ impl Cluster {
         format!("{}:{}", self.host(slot), FIRST_PORT + 3 + slot * 10)
     }
 
-    pub fn say(&mut self, what: impl Into<String>) {
+    pub fn log_event(&mut self, what: impl Into<String>) {
         let what = what.into();
         if self.trace {
             eprintln!("{:9.3} {what}", self.world.now() as f64 / 1e9);
@@ -263,20 +269,20 @@ impl Cluster {
         self.events.push((self.world.now(), what));
     }
 
-    /// A fault begins: recovery is measured from here.
+    /// Records the start of a fault. Recovery time is measured from here.
     pub fn fault(&mut self, what: impl Into<String>) {
         self.faults.push(self.world.now());
-        self.say(what);
+        self.log_event(what);
     }
 
-    /// Something that no fault explains.
+    /// Records a failure that no injected fault explains.
     pub fn surprise(&mut self, what: impl Into<String>) {
         let what = what.into();
-        self.say(what.clone());
+        self.log_event(what.clone());
         self.surprises.push(what);
     }
 
-    /// How something ended, for the summary: what, how, how long it took.
+    /// Records an outcome for the summary, in the form `what:how:duration`.
     pub fn ended(&mut self, what: impl Into<String>) {
         self.endings.push(what.into());
     }
@@ -300,12 +306,12 @@ impl Cluster {
         self.endpoints().client(slots, timeout_ms, attempt_ms, follow)
     }
 
-    /// A client of every slot.
+    /// Returns a client that knows every slot.
     pub fn client_of_all(&self, timeout_ms: u64, attempt_ms: u64, follow: bool) -> Client {
         self.endpoints().client_of_all(timeout_ms, attempt_ms, follow)
     }
 
-    /// Starts the initial members and waits until each answers a linearizable read.
+    /// Starts the initial members and waits until each serves a linearizable read.
     pub async fn bootstrap(&mut self) -> Result<(), String> {
         for slot in 0..self.initial_members {
             self.start(slot);
@@ -318,10 +324,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends the nodes and prints the surprises and panics; returns whether there were none. The
-    /// logs are kept if there were, or with `keep`.
+    /// Stops the nodes, prints the surprises and panics, and returns whether there were none. The
+    /// logs are kept if there were any, or if `keep` is set.
     pub fn finish(mut self, keep: bool) -> bool {
-        self.look();
+        self.supervise();
         self.stop_all();
         self.unmount_all();
         let mut findings = std::mem::take(&mut self.surprises);
@@ -329,7 +335,7 @@ impl Cluster {
         for finding in &findings {
             println!("    {finding}");
         }
-        // Leftovers in a temporary directory are no finding.
+        // A failure to clean up the temporary directory is not a finding.
         if findings.is_empty() && !keep {
             let _ = fs::remove_dir_all(&self.root);
             return true;
@@ -341,7 +347,7 @@ impl Cluster {
         findings.is_empty()
     }
 
-    /// Everything is put right: the network, the clocks, the frozen, the dead.
+    /// Heals the network, resets the clocks, thaws frozen nodes and restarts dead ones.
     pub fn heal(&mut self) {
         if let Some(network) = &self.network {
             network.heal();

@@ -1,4 +1,4 @@
-//! Starting, stopping and watching processes.
+//! Starts, stops and supervises node processes.
 
 use std::fs::OpenOptions;
 use std::os::unix::process::ExitStatusExt;
@@ -10,21 +10,21 @@ use super::{Cluster, Disk};
 use crate::random::Rng;
 use crate::system;
 
-/// After an end by itself a node is started again, as a service manager would.
+/// A node that exits by itself is restarted after this delay, as a service manager would do.
 const RESTART_AFTER: Duration = Duration::from_millis(500);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// Exit codes with which a node refuses by name (docs/operations.md lists them).
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The exit codes with which a node reports a known cause (see docs/operations.md).
 pub const REFUSALS: std::ops::RangeInclusive<i32> = 10..=29;
-/// A command that failed says why in its last line, which begins so.
+/// The exit code of any other error. The last log line then gives the reason after `ERROR_PREFIX`.
 const FAILED: i32 = 1;
-const FAILED_BEGINS: &str = "chainfire: ";
+const ERROR_PREFIX: &str = "chainfire: ";
 
-/// What a process's end says: its code, or minus the signal.
+/// Returns the exit code, or the negated number of the signal that killed the process.
 fn code_of(status: ExitStatus) -> i32 {
     status.code().unwrap_or(-status.signal().unwrap_or(0))
 }
 
-/// How long a process may still live when it is waited for.
+/// The result of waiting for a process to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Code(i32),
@@ -81,7 +81,7 @@ impl Cluster {
         command.env("CHAINFIRE_LOG", filter).env("RUST_BACKTRACE", "1");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         let clock = self.clocks[slot].as_ref().map(|clock| clock.path().to_owned());
-        let noted = matches!(self.slots[slot].disk, Disk::Noted | Disk::Lying);
+        let noted = matches!(self.slots[slot].disk, Disk::Tracked | Disk::Lying);
         let can_be_slow = self.slots[slot].disk == Disk::FileSystem;
         if can_be_slow {
             command.env("TORTURE_DISK_SLOW", self.slow_marker(slot));
@@ -93,7 +93,7 @@ impl Cluster {
             command.env("TORTURE_CLOCK", clock);
         }
         if noted {
-            self.note_disk(slot, &mut command);
+            self.track_disk(slot, &mut command);
         }
         command
     }
@@ -104,10 +104,10 @@ impl Cluster {
         }
     }
 
-    /// Kills a process and waits for its end.
+    /// Kills a process and waits for it to exit.
     pub fn kill(&mut self, slot: usize) {
         if let Some(mut child) = self.slots[slot].child.take() {
-            // It may have ended by itself just now.
+            // It may have just exited by itself.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -115,7 +115,7 @@ impl Cluster {
         self.slots[slot].frozen = false;
     }
 
-    /// Stops a node as a service manager does; its code.
+    /// Stops a node with SIGTERM, as a service manager does, and returns how it exited.
     pub async fn stop(&mut self, slot: usize) -> End {
         self.signal(slot, libc::SIGTERM);
         let end = self.wait_exit(slot, Duration::from_secs(15)).await;
@@ -137,9 +137,9 @@ impl Cluster {
         self.slots[slot].frozen = false;
     }
 
-    /// Waits for a process's end.
-    pub async fn wait_exit(&mut self, slot: usize, patience: Duration) -> End {
-        let until = Instant::now() + patience;
+    /// Waits up to `timeout` for a process to exit.
+    pub async fn wait_exit(&mut self, slot: usize, time_limit: Duration) -> End {
+        let until = Instant::now() + time_limit;
         while Instant::now() < until {
             let Some(child) = &mut self.slots[slot].child else { return End::None };
             if let Some(status) = child.try_wait().expect("a child of ours") {
@@ -152,14 +152,14 @@ impl Cluster {
         End::StillRunning
     }
 
-    /// Looks for processes that ended by themselves, and starts them again as a service manager.
+    /// Detects processes that exited by themselves and restarts them, as a service manager does.
     ///
-    /// Who was damaged may refuse by name; anything else that ends by itself is a surprise.
-    pub fn look(&mut self) {
+    /// A damaged node may exit with a documented error. Any other exit is a surprise.
+    pub fn supervise(&mut self) {
         for slot in 0..self.slots.len() {
             let child = self.slots[slot].child.as_mut();
             if let Some(status) = child.and_then(|c| c.try_wait().expect("a child of ours")) {
-                self.note_end(slot, code_of(status));
+                self.record_exit(slot, code_of(status));
             }
             let place = &self.slots[slot];
             let due = place.down_since.is_some_and(|since| since.elapsed() > RESTART_AFTER);
@@ -169,40 +169,40 @@ impl Cluster {
         }
     }
 
-    fn note_end(&mut self, slot: usize, code: i32) {
+    fn record_exit(&mut self, slot: usize, code: i32) {
         let tail = self.log_tail(slot, 5);
         let place = &mut self.slots[slot];
         place.child = None;
         place.down_since = Some(Instant::now());
         let name = place.name.clone();
-        let said_why = code == FAILED
-            && tail.rsplit(" // ").next().is_some_and(|line| line.starts_with(FAILED_BEGINS));
-        let refused = place.damaged.is_some() && (REFUSALS.contains(&code) || said_why);
+        let has_reason = code == FAILED
+            && tail.rsplit(" // ").next().is_some_and(|line| line.starts_with(ERROR_PREFIX));
+        let refused = place.damaged.is_some() && (REFUSALS.contains(&code) || has_reason);
         place.refusals += u32::from(refused);
         self.world.process_changed(slot);
         let text = format!("slot {slot} ({name}) ended by itself with {code}; {tail}");
         if refused {
             self.ended(format!("refused:{code}"));
-            self.say(text);
+            self.log_event(text);
         } else {
             self.surprise(text);
         }
     }
 
-    /// Sleeps, while looking.
-    pub async fn rest(&mut self, ms: u64) {
+    /// Supervises the nodes for `ms` milliseconds.
+    pub async fn wait(&mut self, ms: u64) {
         let until = Instant::now() + Duration::from_millis(ms);
         while Instant::now() < until {
-            self.look();
+            self.supervise();
             let left = until.saturating_duration_since(Instant::now());
-            tokio::time::sleep(left.min(LOOK_EVERY)).await;
+            tokio::time::sleep(left.min(POLL_INTERVAL)).await;
         }
     }
 
-    /// Sleeps for a time that the seed chooses, while looking.
-    pub async fn rest_between(&mut self, rng: &mut Rng, first_ms: u64, last_ms: u64) {
+    /// Supervises the nodes for a random time between the two bounds.
+    pub async fn wait_between(&mut self, rng: &mut Rng, first_ms: u64, last_ms: u64) {
         let ms = rng.between(first_ms, last_ms);
-        self.rest(ms).await;
+        self.wait(ms).await;
     }
 
     pub fn stop_all(&mut self) {

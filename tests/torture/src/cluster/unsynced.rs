@@ -1,9 +1,9 @@
-//! Writes that were never synced, lost on purpose.
+//! Simulates the loss of unsynced writes in a power failure.
 //!
-//! `shim/disk.c` notes every write below a node's data directory with what was there before, and
-//! every sync. When the power goes, a choice of what was not synced is taken back: each block of
-//! 4 KiB is old or new by itself; of the entries made, renamed and removed in a directory that was
-//! not synced the last ones are undone. A file system may do all of this.
+//! `shim/disk.c` logs every write below a node's data directory with the old contents, and every
+//! sync. On a power failure, a random subset of the unsynced changes is undone. Each block of 4 KiB
+//! is reverted independently. In a directory that was not synced, the most recent creations,
+//! renames and removals are undone. A real file system may do all of this.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -19,11 +19,11 @@ const BLOCK_BYTES: usize = 4096;
 const MAGIC: u32 = 0x544f_5254;
 const HEADER_BYTES: usize = 48;
 
-/// How much of what was not synced is lost.
+/// How much of the unsynced data is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     All,
-    /// Block by block, as the seed chooses.
+    /// A random subset of the blocks.
     Some,
 }
 
@@ -44,7 +44,7 @@ enum Kind {
 
 #[derive(Clone, Debug)]
 struct Record {
-    /// Where in the log it is.
+    /// The record's offset in the log.
     at: u64,
     kind: Kind,
     inode: u64,
@@ -70,7 +70,7 @@ fn kind_of(number: u32) -> Option<Kind> {
     })
 }
 
-/// The whole records of a log, and where the last of them ends.
+/// Returns the complete records of a log, and the offset at which the last one ends.
 fn parse(log: &[u8]) -> (Vec<Record>, usize) {
     let mut records = vec![];
     let mut at = 0;
@@ -91,8 +91,8 @@ fn parse(log: &[u8]) -> (Vec<Record>, usize) {
     (records, at)
 }
 
-/// What is not safe of a log's records, in order.
-fn unsafe_records(records: Vec<Record>) -> Vec<Record> {
+/// Returns the records that no sync has made durable, in log order.
+fn unsynced_records(records: Vec<Record>) -> Vec<Record> {
     let mut files: HashMap<u64, u64> = HashMap::new();
     let mut directories: HashMap<PathBuf, u64> = HashMap::new();
     let mut writes: HashSet<u64> = HashSet::new();
@@ -122,21 +122,21 @@ fn unsafe_records(records: Vec<Record>) -> Vec<Record> {
 }
 
 impl Record {
-    /// The other path of a rename.
+    /// Returns the destination of a rename.
     fn to(&self) -> PathBuf {
         PathBuf::from(String::from_utf8_lossy(&self.data).into_owned())
     }
 
-    /// The directory whose entry changed. The product renames within one directory only, or from
-    /// one that is thrown away.
+    /// Returns the directory whose entry changed. A node renames only within one directory, or out
+    /// of a directory that it then discards.
     fn directory(&self) -> PathBuf {
         let path = if self.kind == Kind::Renamed { self.to() } else { self.path.clone() };
         path.parent().unwrap_or(Path::new("/")).to_owned()
     }
 }
 
-/// Takes back an entry of a directory. What is in its way has been undone before it, or is gone
-/// with the directory it was in.
+/// Undoes a change to a directory entry. Any conflicting entry has already been undone, or was
+/// removed with its directory.
 fn undo_entry(record: &Record, log: &Path) {
     let kept = |number: u64| PathBuf::from(format!("{}.{number}", log.display()));
     let _ = match record.kind {
@@ -152,7 +152,7 @@ fn undo_entry(record: &Record, log: &Path) {
     };
 }
 
-/// Undoes the last entries of each directory; what was undone.
+/// Undoes the last changes of each directory, and returns their descriptions.
 fn undo_entries(records: &[Record], log: &Path, loss: Loss, rng: &mut Rng) -> Vec<String> {
     let mut by_directory: HashMap<PathBuf, usize> = HashMap::new();
     for record in records {
@@ -179,7 +179,7 @@ fn undo_entries(records: &[Record], log: &Path, loss: Loss, rng: &mut Rng) -> Ve
     undone
 }
 
-/// Takes back unsynced writes of one file; how many blocks.
+/// Undoes unsynced writes to one file, and returns the number of reverted blocks.
 fn undo_writes(path: &Path, records: &[&Record], loss: Loss, rng: &mut Rng) -> io::Result<usize> {
     let file = fs::File::options().write(true).open(path)?;
     let mut writes: HashMap<u64, usize> = HashMap::new();
@@ -228,7 +228,7 @@ fn undo_writes(path: &Path, records: &[&Record], loss: Loss, rng: &mut Rng) -> i
     Ok(undone)
 }
 
-/// Every file below a directory by its inode.
+/// Collects every file below a directory, keyed by inode.
 fn inodes(directory: &Path, found: &mut HashMap<u64, PathBuf>) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let Ok(metadata) = fs::symlink_metadata(entry.path()) else { continue };
@@ -245,8 +245,9 @@ impl Cluster {
         self.root.join(format!("notes{slot}"))
     }
 
-    /// Has a node's disk noted. What its last process was killed while noting is no record.
-    pub(super) fn note_disk(&mut self, slot: usize, command: &mut Command) {
+    /// Configures `command` to log its disk writes. First truncates a partial record, which a
+    /// killed process may have left.
+    pub(super) fn track_disk(&mut self, slot: usize, command: &mut Command) {
         let log = self.disk_log(slot);
         if let Ok(bytes) = fs::read(&log) {
             let (_, end) = parse(&bytes);
@@ -259,11 +260,11 @@ impl Cluster {
         }
     }
 
-    /// Takes back what a dead node had not synced.
+    /// Undoes unsynced changes of a dead node.
     pub(super) fn lose_unsynced(&mut self, slot: usize, loss: Loss) {
         let log = self.disk_log(slot);
         let Ok(bytes) = fs::read(&log) else { return };
-        let records = unsafe_records(parse(&bytes).0);
+        let records = unsynced_records(parse(&bytes).0);
         let is_write = |record: &Record| matches!(record.kind, Kind::Written | Kind::Truncated);
         let (writes, entries): (Vec<Record>, Vec<Record>) = records.into_iter().partition(is_write);
         let mut rng = Rng::new(self.disk_rng.next());
@@ -278,19 +279,19 @@ impl Cluster {
         files.sort_unstable_by_key(|(inode, _)| *inode);
         let mut blocks = 0;
         for (inode, records) in files {
-            // A file that is gone has nothing to lose.
+            // The file no longer exists.
             let Some(path) = paths.get(&inode) else { continue };
             match undo_writes(path, &records, loss, &mut rng) {
                 Ok(undone) => blocks += undone,
                 Err(error) => self.surprise(format!("{}: {error}", path.display())),
             }
         }
-        self.say(format!("slot {slot} lost {blocks} blocks and of directories {entries:?}"));
-        self.forget_notes(slot);
+        self.log_event(format!("slot {slot} lost {blocks} blocks and of directories {entries:?}"));
+        self.clear_disk_log(slot);
     }
 
-    /// All that is there now is safe.
-    pub fn forget_notes(&mut self, slot: usize) {
+    /// Deletes the undo log, which makes the current contents of the disk durable.
+    pub fn clear_disk_log(&mut self, slot: usize) {
         let name = format!("notes{slot}");
         for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
             let file = entry.file_name().to_string_lossy().into_owned();
@@ -311,23 +312,23 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_makes_safe_what_was_written_before_it_and_nothing_else() {
+    fn a_sync_makes_only_earlier_writes_durable() {
         let records = vec![
             record(0, Kind::Written, 1, 0),
             record(1, Kind::Written, 2, 0),
             record(2, Kind::Written, 1, 4096),
-            // Began before the record at 2.
+            // This sync began before the record at offset 2.
             record(3, Kind::FileSynced, 1, 2),
             record(4, Kind::Written, 3, 0),
             record(5, Kind::WriteSynced, 3, 4),
             record(6, Kind::Created, 0, 0),
         ];
-        let left: Vec<u64> = unsafe_records(records).iter().map(|record| record.at).collect();
+        let left: Vec<u64> = unsynced_records(records).iter().map(|record| record.at).collect();
         assert_eq!(left, [1, 2, 6]);
     }
 
     #[test]
-    fn what_is_lost_is_what_was_there_before() {
+    fn undoing_a_write_restores_the_previous_contents() {
         let directory = std::env::temp_dir().join(format!("unsynced-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let path = directory.join("f");
@@ -337,7 +338,7 @@ mod tests {
             data: vec![byte; BLOCK_BYTES],
             ..record(0, Kind::Written, 1, 0)
         };
-        // It was not there, then 1, then 2.
+        // The block did not exist, then held ones, and then twos.
         let (first, second) = (old(0, 0), old(1, BLOCK_BYTES as u64));
         let mut rng = Rng::new(1);
         let undone = undo_writes(&path, &[&second], Loss::All, &mut rng).unwrap();

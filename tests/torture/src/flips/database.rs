@@ -1,4 +1,4 @@
-//! Which bytes of an LMDB file are in use: what can be reached from its newest meta page.
+//! Finds the bytes of an LMDB file that are in use: those reachable from its newest meta page.
 //!
 //! ```text
 //! page    pgno u64 | pad u16 | flags u16 | lower u16 | upper u16 | pointers u16... | free | nodes
@@ -17,10 +17,9 @@ const HEADER_BYTES: usize = 16;
 const META_BYTES: usize = 136;
 const DB_BYTES: usize = 48;
 const NODE_BYTES: usize = 8;
-/// Bytes of a header that say nothing.
+/// The padding in a page header.
 const PAD: Range<usize> = 8..10;
-/// Of a node's flags the lower half is in use, and of that these bits: where its data lies. LMDB looks
-/// at no other.
+/// The number of low bits in a node's flags that LMDB reads. They specify where the node's data is.
 const NODE_FLAG_BITS: u8 = 3;
 
 const BRANCH: u16 = 0x01;
@@ -39,23 +38,24 @@ struct Walk<'bytes> {
     flags: HashSet<usize>,
 }
 
-/// What is in use of a file.
+/// The parts of a file that are in use.
 #[derive(Debug)]
 pub struct InUse {
-    /// The bytes, in no order.
+    /// The byte ranges, in no particular order.
     pub ranges: Vec<Range<usize>>,
-    /// Bytes of nodes' flags among them.
+    /// The offsets of the bytes in those ranges that hold node flags.
     flags: HashSet<usize>,
 }
 
 impl InUse {
-    /// A bit of the byte `at` that says something: `bit`, or another in its place.
+    /// Returns `bit` if LMDB reads that bit of the byte at `at`, and otherwise a bit that it does
+    /// read.
     pub fn bit(&self, at: usize, bit: u8) -> u8 {
         if self.flags.contains(&at) { bit % NODE_FLAG_BITS } else { bit }
     }
 }
 
-/// What can be reached from the newest meta page.
+/// Returns the bytes that are reachable from the newest meta page.
 pub fn used(bytes: &[u8]) -> Result<InUse, String> {
     let mut walk = Walk { bytes, seen: HashSet::new(), used: vec![], flags: HashSet::new() };
     let transaction =
@@ -63,8 +63,8 @@ pub fn used(bytes: &[u8]) -> Result<InUse, String> {
     let newest = usize::from(transaction(1)? > transaction(0)?);
     let meta = newest * PAGE_BYTES;
     walk.header(meta);
-    // Magic and version, the two databases, the last page and the transaction. The address is
-    // not used, nor is the map size by a process that asks for its own.
+    // The magic and version, the two databases, the last page and the transaction are in use. The
+    // address is not, and neither is the map size, because a node sets its own.
     let databases = meta + HEADER_BYTES + 24;
     walk.used.push(meta + HEADER_BYTES..meta + HEADER_BYTES + 8);
     walk.used.push(databases..databases + 2 * DB_BYTES + 16);
@@ -155,7 +155,7 @@ impl Walk<'_> {
 mod tests {
     use super::*;
 
-    /// Two meta pages, the second newer, and a leaf with one pair.
+    /// Returns a file with two meta pages, of which the second is newer, and a leaf with one pair.
     fn file() -> Vec<u8> {
         let mut bytes = vec![0u8; 3 * PAGE_BYTES];
         for (page, transaction) in [(0, 4u64), (1, 5)] {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_newest_meta_page_reaches_is_in_use_and_nothing_else() {
+    fn only_bytes_reachable_from_the_newest_meta_page_are_in_use() {
         let used = used(&file()).unwrap();
         let has = |at: usize| used.ranges.iter().any(|range| range.contains(&at));
         let leaf = 2 * PAGE_BYTES;
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_no_kind_is_an_error() {
+    fn a_page_of_unknown_type_is_an_error() {
         let mut bytes = file();
         bytes[2 * PAGE_BYTES + 10] = 0;
         assert!(used(&bytes).unwrap_err().contains("page 2"));

@@ -1,15 +1,16 @@
-//! Single-bit flips, counted by what became of them.
+//! Flips single bits in a node's files and counts the outcomes.
 //!
-//! A cluster of three is prepared once: a history with large values, snapshots on every node, a
-//! journal whose last records are nowhere else; and left twice, killed and stopped in order. For
-//! each flip the directories are put back, one bit of a byte in use is flipped in one of the three,
-//! and all start. Then every key, every revision and the whole range is read through that node,
-//! again and again until it has served all of it or has said why it will not.
+//! A three-node cluster is prepared once. It has a history with large values, snapshots on every
+//! node, and log records that are not yet in the state. Its directories are saved twice: after a
+//! kill and after a graceful stop. Each trial restores the directories, flips one bit of a used
+//! byte in one of them, and starts all nodes. It then repeatedly reads every key, every revision
+//! and the whole range through the damaged node, until that node has served everything or has
+//! exited with an error.
 
 mod database;
+mod locations;
 mod model;
 mod outcome;
-mod places;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,18 +33,18 @@ use model::{Contents, Model, Pair};
 use outcome::{Outcome, summarize};
 
 const NODES: usize = 3;
-/// Revisions made before the last restart, and after it.
+/// The numbers of revisions that are written before and after the last restart.
 const REVISIONS: u64 = 260;
 const REVISIONS_IN_JOURNAL: u64 = 40;
-/// A node has this long to serve everything or to refuse.
-const PATIENCE: Duration = Duration::from_secs(25);
-/// A node that served everything has this long to name what it found.
-const NAMING: Duration = Duration::from_secs(2);
+/// How long a node may take to serve everything or to refuse to start.
+const RECOVERY_MAX: Duration = Duration::from_secs(25);
+/// How long a node that served everything may take to log the corruption.
+const REPORT_MAX: Duration = Duration::from_secs(2);
 const KINDS: [FileKind; 3] = [FileKind::State, FileKind::Log, FileKind::Journal];
 const CONFIG: &str =
     "[raft]\nsnapshot_every_entries = 60\nlog_kept_entries = 30\nlog_bytes_max = 131072\n";
-/// Words with which a node names damage, in lower case.
-const NAMES: [&str; 8] = [
+/// The lower-case fragments by which a log line is recognized as a report of corruption.
+const CORRUPTION_KEYWORDS: [&str; 8] = [
     "damage",
     "corrupt",
     "checksum",
@@ -54,21 +55,21 @@ const NAMES: [&str; 8] = [
     "re-seed",
 ];
 
-/// A prepared cluster, in two states.
+/// The saved directories of the prepared cluster, and their expected contents.
 struct Prepared {
-    /// Of each node, after a kill and after an orderly stop.
+    /// Each node's directory after a kill. `stopped` has them after a graceful stop.
     killed: Vec<PathBuf>,
     stopped: Vec<PathBuf>,
 
     model: Model,
 }
 
-/// Makes the flips; whether the promise was kept.
+/// Runs the trials and returns whether their outcomes are acceptable.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     Ok(summarize(&trials(arguments, &KINDS).await?))
 }
 
-/// Makes `--count` flips in files of these kinds in turn.
+/// Runs `--count` trials, cycling through these kinds of files.
 pub async fn trials(arguments: &Arguments, kinds: &[FileKind]) -> Result<Vec<Trial>, String> {
     let machines = Machines::plain(NODES, NODES).configured(CONFIG);
     let seed = arguments.seed;
@@ -86,7 +87,7 @@ pub async fn trials(arguments: &Arguments, kinds: &[FileKind]) -> Result<Vec<Tri
     }
     c.stop_all();
     if !arguments.keep {
-        // Leftovers in a temporary directory are no finding.
+        // A failure to clean up the temporary directory is not a finding.
         let _ = fs::remove_dir_all(&c.root);
     }
     Ok(trials)
@@ -105,7 +106,7 @@ async fn prepare(c: &mut Cluster, seed: u64) -> Result<Prepared, String> {
     await_writes(&client).await?;
     model.write(&client, &mut rng, REVISIONS).await?;
     settled(c).await?;
-    // An orderly restart: the state holds everything so far.
+    // After a graceful restart, the state holds everything written so far.
     stop_all(c).await;
     start_all(c);
     await_writes(&client).await?;
@@ -150,20 +151,19 @@ async fn settled(c: &mut Cluster) -> Result<(), String> {
     run::settle(c).await.map(|_| ()).ok_or_else(|| c.surprises.join("; "))
 }
 
-/// Waits until the cluster takes writes, by deleting what is not there: no revision is made.
+/// Waits until the cluster accepts writes. It deletes a missing key, which creates no revision.
 async fn await_writes(client: &Client) -> Result<(), String> {
     let begun = Instant::now();
     loop {
         match client.delete("none").await {
             Ok(_) => return Ok(()),
-            Err(error) if begun.elapsed() > PATIENCE => return Err(error.to_string()),
+            Err(error) if begun.elapsed() > RECOVERY_MAX => return Err(error.to_string()),
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
 }
 
-/// One flip, from putting the directories back to what became of it. None when the file it would
-/// be in is not there.
+/// Runs one trial. Returns `None` if the node has no file of this kind in use.
 async fn flip(
     c: &mut Cluster,
     prepared: &Prepared,
@@ -175,46 +175,49 @@ async fn flip(
     let killed = rng.chance(50);
     let directories = if killed { &prepared.killed } else { &prepared.stopped };
 
-    let Some(place) = places::choose(&directories[slot], kind, rng)? else {
+    let Some(location) = locations::choose(&directories[slot], kind, rng)? else {
         println!("flip {number}: slot {slot} has nothing of {kind:?} in use");
         return Ok(None);
     };
     for (other, from) in directories.iter().enumerate() {
         c.kill(other);
         copy(from, &c.slots[other].dir.clone())?;
-        // Each trial reads its own lines only.
+        // Clear the log, so that each trial sees only its own lines.
         fs::write(&c.slots[other].log, "").map_err(|error| error.to_string())?;
         c.slots[other].damaged = None;
         c.slots[other].wanted = true;
     }
-    let path = c.slots[slot].dir.join(&place.file);
-    flip_bit(&path, place.offset, place.bit).map_err(|error| error.to_string())?;
-    let flipped = places::around(&c.slots[slot].dir, &place)?;
+    let path = c.slots[slot].dir.join(&location.file);
+    flip_bit(&path, location.offset, location.bit).map_err(|error| error.to_string())?;
+    let flipped = locations::around(&c.slots[slot].dir, &location)?;
     c.slots[slot].damaged = Some(format!("a flip in {kind:?}"));
     c.slots[slot].refusals = 0;
     c.surprises.clear();
     start_all(c);
-    let (mut outcome, words) = watch(c, &prepared.model, slot).await;
+    let (mut outcome, detail) = watch(c, &prepared.model, slot).await;
     if outcome == Outcome::Unnoticed {
-        // A flush may free the page. A stop makes one.
+        // A flush may free the page, and a stop forces a flush.
         c.stop(slot).await;
-        if !places::is_in_use(&c.slots[slot].dir, &place, &flipped)? {
+        if !locations::is_in_use(&c.slots[slot].dir, &location, &flipped)? {
             outcome = Outcome::Dropped;
         }
     }
-    let words = words.chars().take(300).collect();
-    c.say(format!("flip {number} {place:?} at {slot}, killed {killed}: {outcome:?} {words}"));
-    Ok(Some(Trial { number, slot, place, outcome, words }))
+    let detail = detail.chars().take(300).collect();
+    c.log_event(format!(
+        "flip {number} {location:?} at {slot}, killed {killed}: {outcome:?} {detail}"
+    ));
+    Ok(Some(Trial { number, slot, location, outcome, detail }))
 }
 
-/// What a damaged node does: reads through it until all was right, or until it gave up.
+/// Reads through a damaged node until it serves everything correctly or fails, and classifies the
+/// outcome.
 async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String) {
     let client = c.client(&[slot], 2_000, 1_000, false);
     let begun = Instant::now();
     let mut served = None;
     let mut last = String::new();
-    while begun.elapsed() < PATIENCE {
-        c.rest(20).await;
+    while begun.elapsed() < RECOVERY_MAX {
+        c.wait(20).await;
         if let Some(crash) = c.surprises.first() {
             return (Outcome::Crashed, crash.clone());
         }
@@ -223,11 +226,11 @@ async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String)
         }
         match read_all(&client, model).await {
             Ok(()) => {
-                if let Some(name) = named(c, slot) {
+                if let Some(name) = corruption_report(c, slot) {
                     return (Outcome::Healed, name);
                 }
                 let since = *served.get_or_insert_with(Instant::now);
-                if since.elapsed() > NAMING {
+                if since.elapsed() > REPORT_MAX {
                     return (Outcome::Unnoticed, String::new());
                 }
             }
@@ -238,26 +241,27 @@ async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String)
     (Outcome::Stuck, last)
 }
 
-/// The line in which a node names damage.
-fn named(c: &Cluster, slot: usize) -> Option<String> {
+/// Returns the log line in which a node reports corruption.
+fn corruption_report(c: &Cluster, slot: usize) -> Option<String> {
     let log = fs::read(&c.slots[slot].log).unwrap_or_default();
     let text = String::from_utf8_lossy(&log).into_owned();
-    let loud = |line: &&str| line.contains(" WARN ") || line.contains("ERROR");
+    let is_warning = |line: &&str| line.contains(" WARN ") || line.contains("ERROR");
     let names = |line: &&str| {
         let line = line.to_lowercase();
-        !line.contains("audit") && NAMES.iter().any(|name| line.contains(name))
+        !line.contains("audit") && CORRUPTION_KEYWORDS.iter().any(|name| line.contains(name))
     };
-    text.lines().filter(loud).find(names).map(str::to_owned)
+    text.lines().filter(is_warning).find(names).map(str::to_owned)
 }
 
 enum Reading {
-    /// A read that was answered is not so.
+    /// A read returned wrong data.
     Wrong(String),
-    /// A read was not answered.
+    /// A read failed.
     Failed(String),
 }
 
-/// Reads every revision whole, then every key alone, linearizable and not.
+/// Reads the whole range at every revision (serializable), then the current range and each key
+/// (linearizable).
 async fn read_all(client: &Client, model: &Model) -> Result<(), Reading> {
     let failed = |error: chainfire::client::Error| Reading::Failed(error.to_string());
     let last = model.last();

@@ -1,4 +1,4 @@
-//! What the prepared cluster holds, at every revision.
+//! A model of the prepared cluster's contents at every revision.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use chainfire::types::KeyValue;
 
 use crate::random::Rng;
 
-/// Keys of the model.
+/// The number of keys in the model.
 const KEYS: u64 = 60;
-/// A value now and then lies on pages of its own.
+/// The size of the occasional value that needs overflow pages.
 const LARGE_BYTES: usize = 6_000;
 
-/// A pair as a read shows it.
+/// A key's value and metadata, as a read returns them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pair {
     pub value: Vec<u8>,
@@ -46,12 +46,12 @@ impl Model {
         self.at.keys().next_back().copied().unwrap_or(0)
     }
 
-    /// What was there at a revision.
+    /// Returns the contents at a revision.
     pub fn contents(&self, revision: u64) -> Contents {
         self.at.range(..=revision).next_back().map(|(_, c)| c.clone()).unwrap_or_default()
     }
 
-    /// Makes `count` revisions in the cluster and here.
+    /// Applies `count` random writes to the cluster and to the model.
     pub async fn write(
         &mut self,
         client: &Client,

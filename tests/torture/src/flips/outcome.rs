@@ -1,52 +1,51 @@
-//! What became of a flip.
+//! The outcomes of bit flips, and their summary.
 
 use std::collections::BTreeMap;
 
-use super::places::Place;
+use super::locations::BitLocation;
 
-/// From best to worst.
+/// The outcome of one flip, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// Named, and all is served right again without anybody's help.
+    /// The node reported the corruption and serves correct data again without intervention.
     Healed,
-    /// All that was read is right, and the node dropped what the bit was in before anything could
-    /// read it.
+    /// All reads were correct, and the node freed the corrupt page before anything read it.
     Dropped,
-    /// It did not start, and said why.
+    /// The node refused to start and reported the reason.
     Refused,
-    /// All that was read is right, and nothing was said.
+    /// All reads were correct, but the node did not report the corruption.
     Unnoticed,
-    /// It neither served nor said why.
+    /// The node neither served nor reported a reason.
     Stuck,
     /// A signal or a panic.
     Crashed,
-    /// A client read what is not so.
+    /// A client read wrong data.
     Wrong,
 }
 
-/// One flip and what came of it.
+/// One flip and its outcome.
 pub struct Trial {
     pub number: u64,
     pub slot: usize,
-    pub place: Place,
+    pub location: BitLocation,
     pub outcome: Outcome,
-    /// What it was named as, or what was wrong.
-    pub words: String,
+    /// The node's report, or a description of the failure.
+    pub detail: String,
 }
 
 impl Trial {
-    /// Whether a client read what is not so.
+    /// Returns whether a client read wrong data.
     pub fn is_wrong(&self) -> bool {
         self.outcome == Outcome::Wrong
     }
 }
 
-/// Prints the counts; whether the promise was kept: no wrong value, no silent start, every damage
-/// named, 95 of 100 healed of those that were not dropped.
+/// Prints the counts and returns whether they are acceptable. No flip may be `Unnoticed` or worse,
+/// and at least 95% of those that were not `Dropped` must be `Healed`.
 pub fn summarize(trials: &[Trial]) -> bool {
     let mut table: BTreeMap<(String, Outcome), u32> = BTreeMap::new();
     for trial in trials {
-        let kind = format!("{:?}", trial.place.kind);
+        let kind = format!("{:?}", trial.location.kind);
         *table.entry((kind, trial.outcome)).or_default() += 1;
     }
     for ((kind, outcome), count) in &table {
@@ -54,10 +53,10 @@ pub fn summarize(trials: &[Trial]) -> bool {
     }
     let count = |outcome| trials.iter().filter(|trial| trial.outcome == outcome).count();
     for trial in trials.iter().filter(|trial| trial.outcome >= Outcome::Unnoticed) {
-        let Trial { number, slot, place, outcome, words } = trial;
-        let (file, offset, bit) = (place.file.display(), place.offset, place.bit);
+        let Trial { number, slot, location, outcome, detail } = trial;
+        let (file, offset, bit) = (location.file.display(), location.offset, location.bit);
         println!(
-            "  flip {number}: slot {slot} {file} byte {offset} bit {bit}: {outcome:?} {words}"
+            "  flip {number}: slot {slot} {file} byte {offset} bit {bit}: {outcome:?} {detail}"
         );
     }
     let (healed, refused) = (count(Outcome::Healed), count(Outcome::Refused));

@@ -1,15 +1,15 @@
-//! What the holders of leases noted, and what was done to the clocks by which leases end.
+//! The recorded history of leases, and of the clock faults that affect their expiry.
 
 use super::{Key, OPEN};
 
-/// What came of a renewal.
+/// The outcome of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
-    /// The lease lives for its whole time again.
-    Lives,
-    /// There is no such lease any more.
+    /// The lease was extended to its full TTL.
+    Extended,
+    /// The lease no longer exists.
     Gone,
-    /// Nobody said in time: renewed or not, now or later.
+    /// The request timed out. It may have taken effect, or may still do so.
     Unknown,
 }
 
@@ -20,44 +20,44 @@ pub struct Renewal {
     pub outcome: Renewed,
 }
 
-/// One lease as its holder knows it. Times are nanoseconds since the run began.
+/// One lease as its holder observed it. Times are nanoseconds since the run began.
 #[derive(Clone, Debug)]
 pub struct Lease {
-    /// The key that goes with it. No other lease ever has the same.
+    /// The key attached to it. No other lease ever has the same key.
     pub key: Key,
     /// How long it lives after a renewal.
     pub ttl: u64,
     /// The grant, and every renewal that its holder sent.
     pub renewals: Vec<Renewal>,
-    /// When its holder asked for its end; [`OPEN`] = never.
+    /// When its holder sent a revocation, or [`OPEN`] if it never did.
     pub revoked: u64,
-    /// Until when the client library said that it is held; none when the holder renewed it by hand.
+    /// Until when the client library reported it as held. `None` if the holder renewed it manually.
     pub held_until: Option<u64>,
 }
 
 impl Lease {
-    /// A lease that was asked for at `call` and granted at `ret`.
+    /// Creates a lease that was requested at `call` and granted at `ret`.
     pub fn granted(key: Key, ttl: u64, call: u64, ret: u64) -> Self {
-        let grant = Renewal { call, ret, outcome: Renewed::Lives };
+        let grant = Renewal { call, ret, outcome: Renewed::Extended };
         Self { key, ttl, renewals: vec![grant], revoked: OPEN, held_until: None }
     }
 
-    /// Whether the client library kept it alive, and then said that it is lost.
+    /// Returns whether the client library kept it alive and then reported it as lost.
     pub fn was_lost(&self) -> bool {
         self.held_until.is_some() && self.revoked == OPEN
     }
 }
 
-/// What was done to the nodes' clocks, and to the replicated one that the leader keeps.
+/// The faults that affected the nodes' clocks or the leader's replicated clock.
 #[derive(Clone, Debug)]
 pub struct Clocks {
-    /// The lowest and the highest rate of any node's clock; 1.0 is right.
+    /// The lowest and the highest rate of any node's clock. 1.0 is real time.
     pub slowest: f64,
     pub fastest: f64,
     /// When a node's clock jumped ahead.
     pub jumps: Vec<u64>,
-    /// When leadership was moved on purpose, or from a leader that is killed in a storm, which hardly keeps
-    /// anybody waiting.
+    /// When leadership was transferred, or a leader was killed in a storm. Such changes can be too
+    /// quick to show as a gap between writes.
     pub moves: Vec<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! What happened: every operation of every client, with its times.
+//! The history of a run: every operation of every client, with its call and return times.
 
 mod lease;
 mod names;
@@ -10,30 +10,30 @@ pub use names::Names;
 pub type Key = u32;
 /// An interned value: each is written by one operation only.
 pub type Value = u32;
-/// The return of an operation that never returned: it may take effect at any later time.
+/// The return time of an operation that never returned. It may take effect at any later time.
 pub const OPEN: u64 = u64::MAX;
-/// The process behind a pinned read is not known: it says nothing of order.
+/// Marks a pinned read whose serving process is unknown. The order checks skip such a read.
 pub const NO_PROCESS: u32 = u32::MAX;
 
-/// One version of a key as somebody saw it.
+/// One version of a key as a client observed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Seen {
     pub value: Value,
     pub mod_revision: u64,
-    /// 0 = not known.
+    /// 0 if unknown.
     pub version: u64,
     pub create_revision: u64,
 }
 
-/// A key and what it was; none = it did not exist.
+/// A key and its observed version, or `None` if the key did not exist.
 pub type Observation = (Key, Option<Seen>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     Ok,
-    /// Timed out: applied or not, now or later.
+    /// The request timed out. It may have been applied, or may still be.
     Unknown,
-    /// Refused: never applied.
+    /// The request was rejected and is never applied.
     Failed,
 }
 
@@ -64,16 +64,16 @@ impl Workload {
 #[derive(Clone, Debug)]
 pub struct Op {
     pub client: u32,
-    /// The slot that the client speaks to, when it speaks to one only.
+    /// The slot to which the client is pinned, if any.
     pub pin: Option<usize>,
-    /// Which process of the pinned slot answered.
+    /// Which process of the pinned slot responded.
     pub process: u32,
     pub workload: Workload,
     pub kind: Kind,
     pub call: u64,
     pub ret: u64,
     pub outcome: Outcome,
-    /// A write's own revision; what a read was read at.
+    /// The revision that a write created, or at which a read was served.
     pub revision: u64,
     /// Whether the compares held.
     pub held: bool,
@@ -90,7 +90,7 @@ pub struct Op {
 }
 
 impl Op {
-    /// An operation that begins at `call`; whoever made it says the rest.
+    /// Creates a pending operation that begins at `call`. The caller fills in the rest.
     pub fn new(client: u32, workload: Workload, kind: Kind, call: u64) -> Self {
         Self {
             client,
@@ -112,7 +112,7 @@ impl Op {
         }
     }
 
-    /// Whether it surely changed something.
+    /// Returns whether the operation is known to have changed the store.
     pub fn changed(&self) -> bool {
         let deleted = !self.deletes.is_empty() && self.before.iter().any(|(_, s)| s.is_some());
         self.outcome == Outcome::Ok
@@ -121,7 +121,7 @@ impl Op {
             && (!self.puts.is_empty() || deleted)
     }
 
-    /// One line for a person.
+    /// Returns a one-line description.
     pub fn describe(&self, names: &Names) -> String {
         let pairs = |list: &[Observation]| {
             let one = |(key, seen): &Observation| {

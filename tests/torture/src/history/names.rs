@@ -11,8 +11,8 @@ struct Keys {
     names: Vec<String>,
 }
 
-/// Every key and value of a run. A value is `id|payload` and is written by one operation only, so
-/// that whoever reads it knows who wrote it.
+/// Every key and value of a run. A value has the form `id|payload` and is written by exactly one
+/// operation, so a read identifies the write that it observed.
 #[derive(Default)]
 pub struct Names {
     keys: Mutex<Keys>,
@@ -35,11 +35,11 @@ impl Names {
         self.keys.lock().unwrap().names[key as usize].clone()
     }
 
-    /// A new value, and its text.
+    /// Allocates a value, and returns its ID and its text.
     pub fn new_value(&self, payload: &str) -> (Value, String) {
         let mut values = self.values.lock().unwrap();
         if values.is_empty() {
-            // 0 is "none".
+            // ID 0 is reserved for a missing key.
             values.push(String::new());
         }
         let value = values.len() as Value;
@@ -48,7 +48,7 @@ impl Names {
         (value, text)
     }
 
-    /// The value that was read; an error when nobody wrote it so.
+    /// Returns the ID of a value that was read. Fails if no operation wrote these bytes.
     pub fn parse(&self, bytes: &[u8]) -> Result<Value, String> {
         let text = std::str::from_utf8(bytes).map_err(|_| "a value that is no text".to_owned())?;
         let id: Value = text

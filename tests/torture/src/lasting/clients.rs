@@ -1,8 +1,9 @@
-//! Clients that write, read, watch, renew a lease and pass a lock on, and note each success.
+//! Clients that write, read, watch, renew a lease and take turns at a lock, and record each
+//! success.
 //!
 //! Each activity runs four times: on the native port and on etcd's, starting on the victim and on a
-//! healthy member. Every client knows all endpoints and is judged alone, so that one that is stuck
-//! on the victim cannot hide behind the others.
+//! healthy member. Every client knows all endpoints and is checked separately, so that the others
+//! cannot mask one that is stuck on the victim.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,10 +18,10 @@ use super::PAUSE_MAX;
 use crate::cluster::Cluster;
 use crate::etcd::Etcd;
 use crate::random::Rng;
-use crate::world::Shared;
+use crate::world::SharedWorld;
 
 const TTL: Duration = Duration::from_secs(10);
-/// Between two requests of a client. It is the shortest pause that can be reported.
+/// The delay between two requests of a client. It is the shortest pause that can be reported.
 const THINK: Duration = Duration::from_millis(200);
 /// Every client must have succeeded once within this time, before the fault.
 const START_MAX: Duration = Duration::from_secs(20);
@@ -35,26 +36,26 @@ pub struct Clients {
     leased: Vec<String>,
     /// Starts on a healthy member.
     reader: Client,
-    world: Shared,
+    world: SharedWorld,
 }
 
-/// When one client succeeded, in nanoseconds of the run.
+/// The times at which one client succeeded, in nanoseconds since the run began.
 #[derive(Clone)]
 struct Progress {
-    world: Shared,
+    world: SharedWorld,
     times: Arc<Mutex<Vec<u64>>>,
 }
 
 impl Progress {
-    fn note(&self) {
+    fn record(&self) {
         self.times.lock().unwrap().push(self.world.now());
     }
 
     /// An event counts only if it is recent: a watch that falls ever further behind has not resumed.
-    fn note_event(&self, value: &[u8]) {
+    fn record_event(&self, value: &[u8]) {
         let sent: u64 = String::from_utf8_lossy(value).parse().expect("the value is a time");
         if Duration::from_nanos(self.world.now() - sent) <= PAUSE_MAX {
-            self.note();
+            self.record();
         }
     }
 }
@@ -80,7 +81,7 @@ impl Clients {
         };
         for (place, first) in [("victim", victim), ("healthy", healthy)] {
             let slots = from(first);
-            // A client each: one that fails over must not take the others with it.
+            // Each activity has its own client, so that one failover does not move the others.
             let native = || c.client(&slots, 10_000, 2_000, false);
             clients.start_native(place, native).await.map_err(|error| error.to_string())?;
             let etcd = Etcd::connect(c, &slots).await.map_err(|error| error.to_string())?;
@@ -141,10 +142,10 @@ impl Clients {
         let mut watch = new().watch(KeyRange::single(CLOCK)).await?;
         self.spawn("native watch", place, |p| async move {
             while let Ok(changes) = watch.next().await {
-                changes.events.iter().for_each(|event| p.note_event(&event.kv.value));
+                changes.events.iter().for_each(|event| p.record_event(&event.kv.value));
             }
         });
-        // The library renews one lease out of sight; the renewals of the other are timed.
+        // The library renews one lease in the background. The renewals of the other are timed.
         let held = holder.leases().hold(TTL).await?;
         let timed = renewer.leases().grant(TTL).await?.id;
         for (kind, id) in [("held", held.id()), ("renewed", timed)] {
@@ -159,7 +160,7 @@ impl Clients {
         self.spawn("native lock", place, |p| async move {
             loop {
                 if let Ok(lock) = locker.lock("native-lock").ttl(TTL).await {
-                    p.note();
+                    p.record();
                     // The other client queues meanwhile.
                     sleep(THINK).await;
                     // A release that fails shows as a pause.
@@ -192,7 +193,7 @@ where
 {
     loop {
         if call().await.is_ok() {
-            p.note();
+            p.record();
         }
         sleep(THINK).await;
     }
@@ -207,7 +208,7 @@ async fn write_large(client: Client, mut rng: Rng, bytes_max: usize, p: Progress
         if client.put("large", value.clone()).await.is_ok()
             && client.get("large").await.is_ok_and(|kv| kv.is_some_and(|kv| kv.value == value))
         {
-            p.note();
+            p.record();
         }
         len = rng.index(bytes_max + 1);
         sleep(2 * THINK).await;
@@ -219,7 +220,7 @@ async fn etcd_call(mut etcd: Etcd, writes: bool, p: Progress) {
         let now = p.world.now().to_string();
         let result = if writes { etcd.put(CLOCK, now, 0).await } else { etcd.get(CLOCK).await };
         if result.is_ok() {
-            p.note();
+            p.record();
             sleep(THINK).await;
         } else {
             etcd.fail_over().await;
@@ -234,7 +235,7 @@ async fn etcd_watch(mut etcd: Etcd, p: Progress) {
                 && !response.canceled
             {
                 let pairs = response.events.iter().filter_map(|event| event.kv.as_ref());
-                pairs.for_each(|kv| p.note_event(&kv.value));
+                pairs.for_each(|kv| p.record_event(&kv.value));
             }
         }
         etcd.fail_over().await;
@@ -245,7 +246,7 @@ async fn etcd_renew(mut etcd: Etcd, lease: i64, p: Progress) {
     loop {
         if let Ok((requests, mut responses)) = etcd.keep_alive(lease).await {
             while responses.message().await.is_ok_and(|r| r.is_some_and(|r| r.ttl > 0)) {
-                p.note();
+                p.record();
                 sleep(THINK).await;
                 Etcd::renew(&requests, lease);
             }
@@ -260,7 +261,7 @@ async fn etcd_lock(mut etcd: Etcd, lease: i64, p: Progress) {
             etcd.fail_over().await;
             continue;
         };
-        p.note();
+        p.record();
         sleep(THINK).await;
         while etcd.unlock(key.clone()).await.is_err() {
             etcd.fail_over().await;

@@ -1,22 +1,24 @@
-//! The faults. None is ever undone.
+//! The permanent faults. None is ever healed.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use chainfire::types::limits::REQUEST_BYTES_MAX;
 
-use super::Scene;
+use super::Scenario;
 use crate::cluster::{End, Machines, REFUSALS};
-use crate::nemesis::{BLOCK_BYTES, FileKind, Upset, await_join, files, flip_bit, join_anew, leave};
+use crate::nemesis::{
+    BLOCK_BYTES, Disruption, FileKind, await_join, files, flip_bit, join_new_node, leave,
+};
 use crate::network::{BLOCK, Link};
 
 const MIB: usize = 1 << 20;
-/// The largest value, with room for its key and the rest of the request.
+/// The largest value that leaves space for its key and the rest of the request.
 const VALUE_BYTES_MAX: usize = REQUEST_BYTES_MAX - 1_024;
 const THIN_BYTES_PER_SECOND: u32 = 400_000;
-/// What a member behind a thin link has to fetch: 13 s of that link.
+/// The backlog that a member behind a thin link has to fetch. It takes 13 s on that link.
 const BACKLOG_MIB: usize = 5;
-/// Written while a disk hangs: more than a node buffers in memory.
+/// The amount that is written while a disk hangs. It is more than a node buffers in memory.
 const HUNG_MIB: usize = 40;
 const SMALL_DISK_MIB: usize = 256;
 /// How long a member may take to start, to catch up or to exit.
@@ -42,12 +44,12 @@ pub enum Fault {
     CutOff,
     /// It receives nothing from the other members.
     Deaf,
-    /// They receive nothing from it.
+    /// The other members receive nothing from it.
     Mute,
     Thin,
     /// It returns behind a thin link, and must catch up.
     ThinBacklog,
-    /// It sleeps through a replacement, and is then needed for the majority.
+    /// It is down during a replacement, and is then needed for the majority.
     Slept,
     RemovedInRepair,
     /// More is overwritten than any member's disk holds.
@@ -102,38 +104,38 @@ impl Fault {
         }
     }
 
-    /// Pauses count from the last call of `Cluster::fault` in here.
-    pub(super) async fn inject(self, scene: &mut Scene) -> Result<(), String> {
-        let victim = scene.victim;
+    /// Injects the fault. Pauses are measured from this function's last call of `Cluster::fault`.
+    pub(super) async fn inject(self, scenario: &mut Scenario) -> Result<(), String> {
+        let victim = scenario.victim;
         if self == Self::FullDisk {
-            scene.c.slots[victim].damaged = Some("a full disk".into());
-            scene.c.fill_disk(victim);
+            scenario.c.slots[victim].damaged = Some("a full disk".into());
+            scenario.c.fill_disk(victim);
         }
-        scene.c.fault(format!("the fault begins on n{victim}"));
+        scenario.c.fault(format!("the fault begins on n{victim}"));
         let (open, thin) = (Link::default(), thin());
         match self {
-            Self::HungDisk => scene.c.slow_disk(victim, 3_600),
-            Self::FrozenDisk => scene.hang = Some(scene.c.freeze_disk(victim)?),
-            Self::SlowDisk => scene.c.slow_disk(victim, 1),
-            Self::CutOff => scene.set_links(BLOCK, BLOCK),
-            Self::Deaf => scene.set_links(BLOCK, open),
-            Self::Mute => scene.set_links(open, BLOCK),
-            Self::Thin => scene.set_links(thin, thin),
-            Self::ThinBacklog => scene.c.kill(victim),
-            Self::Slept => scene.sleep_through_replacement().await?,
-            Self::RemovedInRepair => scene.start_repair().await?,
+            Self::HungDisk => scenario.c.slow_disk(victim, 3_600),
+            Self::FrozenDisk => scenario.hang = Some(scenario.c.freeze_disk(victim)?),
+            Self::SlowDisk => scenario.c.slow_disk(victim, 1),
+            Self::CutOff => scenario.set_links(BLOCK, BLOCK),
+            Self::Deaf => scenario.set_links(BLOCK, open),
+            Self::Mute => scenario.set_links(open, BLOCK),
+            Self::Thin => scenario.set_links(thin, thin),
+            Self::ThinBacklog => scenario.c.kill(victim),
+            Self::Slept => scenario.sleep_through_replacement().await?,
+            Self::RemovedInRepair => scenario.start_repair().await?,
             Self::FullDisk | Self::SmallDisks => {}
         }
         Ok(())
     }
 
-    /// What else must succeed during the fault.
-    pub(super) async fn follow_up(self, scene: &mut Scene) -> Result<(), String> {
+    /// Runs the additional operations that must succeed during the fault.
+    pub(super) async fn follow_up(self, scenario: &mut Scenario) -> Result<(), String> {
         match self {
-            Self::HungDisk | Self::FrozenDisk => scene.write(HUNG_MIB, 4).await,
-            Self::SmallDisks => scene.write(SMALL_DISK_MIB, 4).await,
-            Self::ThinBacklog => scene.catch_up().await,
-            Self::RemovedInRepair => scene.remove_victim().await,
+            Self::HungDisk | Self::FrozenDisk => scenario.write(HUNG_MIB, 4).await,
+            Self::SmallDisks => scenario.write(SMALL_DISK_MIB, 4).await,
+            Self::ThinBacklog => scenario.catch_up().await,
+            Self::RemovedInRepair => scenario.remove_victim().await,
             _ => Ok(()),
         }
     }
@@ -143,7 +145,7 @@ fn thin() -> Link {
     Link { bytes_per_second: THIN_BYTES_PER_SECOND, ..Link::default() }
 }
 
-impl Scene {
+impl Scenario {
     /// The initial members other than the victim.
     fn others(&self) -> Vec<usize> {
         (0..self.c.initial_members).filter(|slot| *slot != self.victim).collect()
@@ -180,30 +182,31 @@ impl Scene {
                     "the follower did not get {BACKLOG_MIB} MiB in {MEMBER_MAX:?}"
                 ));
             }
-            self.c.rest(200).await;
+            self.c.wait(200).await;
         }
         Ok(())
     }
 
-    /// The victim and a learner are down while a new member replaces a voter. The third voter dies,
-    /// and the two return: the victim and the new member, whom it never saw, are the majority.
+    /// The victim and a learner are down while a new member replaces a voter. Then the third voter
+    /// dies and the two return. The majority now consists of the victim and a member that it has
+    /// never seen.
     async fn sleep_through_replacement(&mut self) -> Result<(), String> {
         let (others, learner, newcomer) = (self.others(), 3, 4);
         let Self { c, rng, victim, .. } = self;
-        join_anew(c, learner, true, None);
-        await_join(c, rng, learner, true, Upset::Nothing).await;
+        join_new_node(c, learner, true, None);
+        await_join(c, rng, learner, true, Disruption::Nothing).await;
         let read = c.client(&[learner], 10_000, 1_000, false).get("ready").await;
         read.map_err(|error| format!("the learner does not serve: {error}"))?;
         for slot in [*victim, learner] {
             c.kill(slot);
             c.slots[slot].wanted = false;
         }
-        join_anew(c, newcomer, true, None);
-        await_join(c, rng, newcomer, true, Upset::Nothing).await;
+        join_new_node(c, newcomer, true, None);
+        await_join(c, rng, newcomer, true, Disruption::Nothing).await;
         let successor = c.slots[newcomer].name.clone();
         leave(c, others[0], Some(successor)).await;
         c.kill(others[1]);
-        // The learner first, so that it is there to give its outdated answer.
+        // Start the learner first, so that it can respond with its outdated membership.
         for slot in [learner, *victim] {
             c.start(slot);
             let status = c.client(&[slot], 10_000, 500, false).cluster().status().await;
@@ -213,7 +216,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Damages the victim's state and waits until it fetches another, which a thin link prolongs.
+    /// Corrupts the victim's state and waits until it starts a repair, which a thin link prolongs.
     async fn start_repair(&mut self) -> Result<(), String> {
         self.write(BACKLOG_MIB, BACKLOG_MIB).await?;
         self.c.stop(self.victim).await;
@@ -231,12 +234,12 @@ impl Scene {
             if Instant::now() > until {
                 return Err(format!("no repair began: {}", self.c.log_tail(self.victim, 3)));
             }
-            self.c.rest(50).await;
+            self.c.wait(50).await;
         }
         Ok(())
     }
 
-    /// The repair must end: the node exits with a named reason.
+    /// Removes the victim, which must abandon its repair and exit with a documented code.
     async fn remove_victim(&mut self) -> Result<(), String> {
         let members = self.c.client(&self.others(), 10_000, 5_000, true).cluster();
         let removed = members.remove(&self.c.slots[self.victim].name).await;

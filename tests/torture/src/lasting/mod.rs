@@ -1,4 +1,4 @@
-//! Faults that never heal, and the check that runs during them.
+//! Permanent faults, and the liveness check that runs during them.
 //!
 //! While a healthy majority is connected, no client may pause for longer than [`PAUSE_MAX`], and no
 //! lease that is being renewed may expire. Each row has a new cluster in a process of its own.
@@ -21,9 +21,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long the clients are observed after the fault: longer than an unrenewed lease lives.
 const OBSERVE: Duration = Duration::from_secs(12);
 
-/// What a fault works on.
-struct Scene {
-    /// Before `c`, because the nodes can only be killed once it is dropped.
+/// The cluster and the victim of one row.
+struct Scenario {
+    /// Declared before `c` so that it is dropped first: nodes on a frozen disk cannot be killed.
     hang: Option<Hang>,
     c: Cluster,
     rng: Rng,
@@ -58,38 +58,38 @@ pub async fn run_one(arguments: &Arguments) -> Result<bool, String> {
     let machines = row.fault.machines();
     let c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     let rng = Rng::stream(arguments.seed, Stream::Strikes, 0);
-    let mut scene = Scene { hang: None, c, rng, victim: 0 };
-    let summary = observe(&mut scene, row).await.unwrap_or_else(|error| {
-        scene.c.surprise(error);
+    let mut scenario = Scenario { hang: None, c, rng, victim: 0 };
+    let summary = observe(&mut scenario, row).await.unwrap_or_else(|error| {
+        scenario.c.surprise(error);
         "not measured".into()
     });
-    let Scene { hang, mut c, .. } = scene;
-    c.look();
+    let Scenario { hang, mut c, .. } = scenario;
+    c.supervise();
     drop(hang);
     let passed = c.surprises.is_empty() && c.log_summary().panics.is_empty();
     println!("{:22} {:6} {summary}", row.name, if passed { "ok" } else { "FAILED" });
     Ok(c.finish(arguments.keep))
 }
 
-/// Injects the fault under load and notes what is wrong as surprises; returns the longest pause.
-async fn observe(scene: &mut Scene, row: &Row) -> Result<String, String> {
-    scene.c.bootstrap().await?;
-    let leader = scene.c.leader().await.ok_or("no leader before the fault")?;
-    let follower = (leader + 1) % scene.c.initial_members;
+/// Injects the fault under load, records failures as surprises, and describes the longest pause.
+async fn observe(scenario: &mut Scenario, row: &Row) -> Result<String, String> {
+    scenario.c.bootstrap().await?;
+    let leader = scenario.c.leader().await.ok_or("no leader before the fault")?;
+    let follower = (leader + 1) % scenario.c.initial_members;
     let (victim, healthy) = if row.on_leader { (leader, follower) } else { (follower, leader) };
-    scene.victim = victim;
+    scenario.victim = victim;
     let value_bytes_max = row.fault.value_bytes_max();
     let clients =
-        Clients::start(&scene.c, victim, healthy, value_bytes_max, &mut scene.rng).await?;
+        Clients::start(&scenario.c, victim, healthy, value_bytes_max, &mut scenario.rng).await?;
 
-    row.fault.inject(scene).await?;
-    let since = *scene.c.faults.last().expect("every fault notes its start");
-    if let Err(error) = row.fault.follow_up(scene).await {
-        scene.c.surprise(error);
+    row.fault.inject(scenario).await?;
+    let since = *scenario.c.faults.last().expect("every fault notes its start");
+    if let Err(error) = row.fault.follow_up(scenario).await {
+        scenario.c.surprise(error);
     }
-    let c = &mut scene.c;
+    let c = &mut scenario.c;
     let left = OBSERVE.saturating_sub(Duration::from_nanos(c.world.now() - since));
-    c.rest(left.as_millis() as u64).await;
+    c.wait(left.as_millis() as u64).await;
 
     let pauses = clients.pauses(since);
     let describe = |(name, pause): &(String, Duration)| format!("{pause:.1?} {name}");

@@ -1,4 +1,4 @@
-//! Falsifications of what holders of leases and locks noted.
+//! Mutations of the recorded leases and locks.
 
 use super::{Record, pick};
 use crate::history::{Lease, OPEN, Op, Outcome, Renewal, Renewed, Seen, Workload};
@@ -6,7 +6,8 @@ use crate::random::Rng;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// A lease whose key is known to have gone, and the first time at which somebody could see it.
+/// Picks a lease whose key was deleted. Returns its index and the first time that a client could
+/// have observed the delete.
 fn pick_ended(
     record: &Record,
     rng: &mut Rng,
@@ -27,13 +28,13 @@ fn pick_ended(
 pub(super) fn renew_before_end(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (i, ended) = pick_ended(record, rng, |lease| lease.revoked == OPEN)?;
     let call = ended.saturating_sub(SECOND);
-    let renewal = Renewal { call, ret: call + 1_000_000, outcome: Renewed::Lives };
+    let renewal = Renewal { call, ret: call + 1_000_000, outcome: Renewed::Extended };
     record.leases.all[i].renewals.push(renewal);
     Some(())
 }
 
-/// The key of a lease that had to end long before the run did is still there. That it had no time at
-/// all leaves room for a machine that is busy.
+/// Keeps the key of a lease that had to expire long before the end of the run. Also sets its TTL to
+/// 0, so that the violation exceeds the allowance for a busy machine.
 pub(super) fn keep_leased_key(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let end = record.history.last()?.call;
     let (i, _) = pick_ended(record, rng, |lease| {
@@ -49,13 +50,13 @@ pub(super) fn keep_leased_key(record: &mut Record, rng: &mut Rng) -> Option<()> 
     Some(())
 }
 
-pub(super) fn tell_late(record: &mut Record, rng: &mut Rng) -> Option<()> {
+pub(super) fn notify_late(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (i, ended) = pick_ended(record, rng, |lease| lease.held_until.is_some())?;
     record.leases.all[i].held_until = Some(ended + 10 * SECOND);
     Some(())
 }
 
-/// Two writes of what a lock protects, by one holder and by a later one.
+/// Picks two guarded writes to the same key, by an earlier and a later holder.
 fn pick_writes(record: &Record, rng: &mut Rng) -> Option<(Op, Op)> {
     let writes = |op: &Op| op.workload == Workload::Lock && op.changed() && !op.compares.is_empty();
     let later = record.history[pick(&record.history, rng, writes)?].clone();
@@ -65,7 +66,7 @@ fn pick_writes(record: &Record, rng: &mut Rng) -> Option<(Op, Op)> {
     Some((record.history[earlier].clone(), later))
 }
 
-/// Somebody is given a lock while another one has it.
+/// Grants a lock while another client holds it.
 pub(super) fn take_early(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (earlier, later) = pick_writes(record, rng)?;
     let taken = |op: &&mut Op| op.changed() && op.revision == later.compares[0].1;
@@ -75,7 +76,7 @@ pub(super) fn take_early(record: &mut Record, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// What an earlier holder wrote is written again after a later one wrote.
+/// Repeats an earlier holder's write after a later holder's write.
 pub(super) fn write_late(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (earlier, later) = pick_writes(record, rng)?;
     let (register, value) = earlier.puts[0];

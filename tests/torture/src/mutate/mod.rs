@@ -1,4 +1,4 @@
-//! Histories that are wrong on purpose: each must be flagged, or the checks cannot fail.
+//! Mutation tests for the checks: each deliberately corrupted history must be flagged.
 
 mod leases;
 
@@ -8,12 +8,12 @@ use crate::check::{Replay, check};
 use crate::history::{Key, Kind, Leases, NO_PROCESS, Names, Op, Outcome, Seen, Value, Workload};
 use crate::random::{Rng, Stream};
 
-/// How often each falsification is made.
+/// How many times each mutation is applied.
 const TIMES: u32 = 10;
-/// Picks until one has what is wanted.
+/// The number of random picks after which a mutation gives up.
 const PICKS_MAX: u32 = 2_000;
 
-/// What was noted and what the cluster says; falsified by one of the functions below.
+/// The clients' history and the cluster's, which the mutations below modify.
 #[derive(Clone)]
 struct Record {
     history: Vec<Op>,
@@ -21,7 +21,7 @@ struct Record {
     replay: Replay,
 }
 
-/// Falsifies a record; whether it found what it needs.
+/// Mutates a record. Returns `None` if the record has no suitable operation.
 type Mutation = fn(&mut Record, &mut Rng) -> Option<()>;
 
 const ALL: &[(&str, Mutation)] = &[
@@ -40,12 +40,12 @@ const ALL: &[(&str, Mutation)] = &[
     ("both-of-a-pair-are-set", set_both),
     ("a-lease-was-renewed-just-before-its-end", leases::renew_before_end),
     ("a-lease-stays", leases::keep_leased_key),
-    ("a-holder-is-not-told", leases::tell_late),
+    ("a-holder-is-not-told", leases::notify_late),
     ("a-lock-is-given-early", leases::take_early),
     ("a-late-write-gets-through", leases::write_late),
 ];
 
-/// Makes every falsification of what was recorded; an error names those that were not flagged.
+/// Applies every mutation to the recorded history. The error lists those that were not flagged.
 pub fn all(
     names: &Names,
     history: &[Op],
@@ -80,13 +80,13 @@ pub fn all(
     if unflagged.is_empty() { Ok(()) } else { Err(format!("not flagged: {unflagged:?}")) }
 }
 
-/// The index of an operation that is as wanted.
+/// Returns the index of a random operation that satisfies `wanted`.
 fn pick(history: &[Op], rng: &mut Rng, wanted: impl Fn(&Op) -> bool) -> Option<usize> {
     let all: Vec<usize> = (0..history.len()).filter(|i| wanted(&history[*i])).collect();
     (!all.is_empty()).then(|| *rng.one_of(&all))
 }
 
-/// A linearizable read of a register that was answered.
+/// Returns whether `op` is a successful linearizable read of a register.
 fn reads_register(op: &Op) -> bool {
     op.kind == Kind::Linearizable
         && op.workload == Workload::Register
@@ -107,7 +107,7 @@ fn drop_a_read_write(record: &mut Record, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// Two reads of one key with different values, the later called after the earlier returned.
+/// Swaps the results of two non-overlapping reads of one key that returned different values.
 fn swap_two_reads(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let history = &mut record.history;
     for _ in 0..PICKS_MAX {
@@ -130,7 +130,7 @@ fn swap_two_reads(record: &mut Record, rng: &mut Rng) -> Option<()> {
     None
 }
 
-/// A read that has what an earlier one had, although another had seen more before it was called.
+/// Makes a read return an old value, although another read returned a newer one before it began.
 fn stale_read(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let history = &mut record.history;
     for _ in 0..PICKS_MAX {
@@ -203,7 +203,7 @@ fn read_the_future(record: &mut Record, rng: &mut Rng) -> Option<()> {
     Some(())
 }
 
-/// A read of all accounts where one is as it was long before.
+/// Replaces one balance in a read of all accounts with a much older one.
 fn make_money(record: &mut Record, rng: &mut Rng) -> Option<()> {
     for _ in 0..PICKS_MAX {
         let i = pick(&record.history, rng, |op| {

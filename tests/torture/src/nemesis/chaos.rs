@@ -1,4 +1,4 @@
-//! Kills, freezes and cuts on top of each other.
+//! Overlapping kills, freezes and partitions.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use crate::network::{BLOCK, Link};
 use crate::random::Rng;
 
 pub async fn strike(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 200, 1_200).await;
+    c.wait_between(rng, 200, 1_200).await;
     let network = c.network.clone().expect("a switch");
     let nodes = c.initial_members;
     match rng.below(9) {
@@ -15,7 +15,7 @@ pub async fn strike(c: &mut Cluster, rng: &mut Rng) {
             let slot = c.any(rng);
             c.fault(format!("kill -9 {slot}"));
             c.kill(slot);
-            // It is started again by whoever looks, this long after its time.
+            // The supervisor restarts the node, this much later than usual.
             let later = Duration::from_millis(rng.below(1_500));
             c.slots[slot].down_since = Some(Instant::now() + later);
         }
@@ -50,8 +50,8 @@ pub async fn strike(c: &mut Cluster, rng: &mut Rng) {
         _ => {
             network.heal();
             thaw_all(c);
-            c.say("healed");
-            c.rest_between(rng, 500, 1_500).await;
+            c.log_event("healed");
+            c.wait_between(rng, 500, 1_500).await;
         }
     }
 }

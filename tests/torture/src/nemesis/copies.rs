@@ -1,4 +1,4 @@
-//! Directories that are put back older, and copies that run beside the original.
+//! Data directories that are restored from an older copy, and copies that run next to the original.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,18 +19,18 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(format!("{}.{suffix}", path.display()))
 }
 
-/// A stopped node's directory goes back to what it was a few seconds ago. In some order of starts:
-/// the node may come back beside all others, after one that was away, or before it.
+/// Rolls a stopped node's directory back by a few seconds. The node then restarts while all others
+/// run, while one is down, or together with all others.
 pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 500, 1_500).await;
+    c.wait_between(rng, 500, 1_500).await;
     let slot = rng.index(c.initial_members);
-    c.say(format!("slot {slot} stops and is copied"));
+    c.log_event(format!("slot {slot} stops and is copied"));
     c.stop(slot).await;
     let dir = c.slots[slot].dir.clone();
     let old = beside(&dir, "old");
     copy(c, &dir, &old);
     c.start(slot);
-    c.rest_between(rng, 1_500, 4_000).await;
+    c.wait_between(rng, 1_500, 4_000).await;
     c.kill(slot);
     copy(c, &old, &dir);
     let other = (slot + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
@@ -39,16 +39,16 @@ pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
     c.slots[slot].damaged = Some(format!("put back older in order {order}"));
     c.slots[slot].refusals = 0;
     match order {
-        // All others are there.
+        // All other nodes are running.
         0 => {
             start_damaged(c, rng, slot).await;
         }
-        // One that knows better is away at first: at most the other two go on, and if they may
-        // not the cluster waits for it.
+        // One up-to-date node is down at first. The cluster waits for it unless the other two can
+        // safely continue.
         1 => {
             c.kill(other);
             c.start(slot);
-            c.rest_between(rng, 1_000, 3_000).await;
+            c.wait_between(rng, 1_000, 3_000).await;
             c.start(other);
             await_recovery(c, rng, slot).await;
         }
@@ -61,7 +61,7 @@ pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
             rng.shuffle(&mut starts);
             for node in starts {
                 c.start(node);
-                c.rest_between(rng, 0, 400).await;
+                c.wait_between(rng, 0, 400).await;
             }
             await_recovery(c, rng, slot).await;
         }
@@ -69,18 +69,18 @@ pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
     let _ = std::fs::remove_dir_all(&old);
 }
 
-/// A copy of a stopped node starts in the spare slot, with other addresses; the original before it
-/// or after it, or frozen meanwhile. They must not both go on.
+/// Starts a copy of a stopped node in the spare slot, with different addresses. The original starts
+/// before it, starts after it, or is frozen meanwhile. At most one of them may keep running.
 pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 500, 1_500).await;
+    c.wait_between(rng, 500, 1_500).await;
     let slot = rng.index(c.initial_members);
     let spare = c.initial_members;
-    c.say(format!("slot {slot} stops and is copied"));
+    c.log_event(format!("slot {slot} stops and is copied"));
     c.stop(slot).await;
     let (dir, place) = (c.slots[slot].dir.clone(), c.slots[spare].dir.clone());
     copy(c, &dir, &place);
     c.slots[spare].name = c.slots[slot].name.clone();
-    // Whoever starts a copy gives it other addresses; the list of founders would refuse those.
+    // The copy has different addresses, which `--initial-cluster` would reject.
     let contacts: Vec<String> = (0..c.initial_members).map(|other| c.client_addr(other)).collect();
     c.slots[spare].join = Some(vec!["--join".to_owned(), contacts.join(",")]);
     let order = rng.below(3);
@@ -92,24 +92,24 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     match order {
         0 => {
             c.start(slot);
-            c.rest_between(rng, 0, 1_500).await;
+            c.wait_between(rng, 0, 1_500).await;
             c.start(spare);
         }
         1 => {
             c.start(spare);
-            c.rest_between(rng, 0, 1_500).await;
+            c.wait_between(rng, 0, 1_500).await;
             c.start(slot);
         }
         _ => {
             c.start(slot);
-            c.rest_between(rng, 500, 1_500).await;
+            c.wait_between(rng, 500, 1_500).await;
             c.freeze(slot);
             c.start(spare);
-            c.rest_between(rng, 1_000, 3_000).await;
+            c.wait_between(rng, 1_000, 3_000).await;
             c.thaw(slot);
         }
     }
-    let both_run = one_gives_way(c, slot, spare).await;
+    let both_run = both_keep_running(c, slot, spare).await;
     if both_run {
         c.surprise(format!("slot {slot} and its copy both go on (order {order})"));
     }
@@ -117,25 +117,26 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     c.slots[spare].wanted = false;
     c.slots[spare].damaged = None;
     let _ = std::fs::remove_dir_all(&place);
-    // The copy took over: the original is not what it says any more.
+    // The copy took over the member's identity, so the original must be replaced.
     if c.slots[slot].refusals > 0 {
         replace_machine(c, slot).await;
     }
     c.slots[slot].damaged = None;
-    c.rest(1_000).await;
+    c.wait(1_000).await;
 }
 
-/// Waits until one of two refused twice, or is known as no member; whether none did.
-async fn one_gives_way(c: &mut Cluster, a: usize, b: usize) -> bool {
+/// Waits until one of the two nodes has refused to start twice. Returns true if neither did and `b`
+/// is still running.
+async fn both_keep_running(c: &mut Cluster, a: usize, b: usize) -> bool {
     for _ in 0..100 {
-        c.rest(100).await;
+        c.wait(100).await;
         for slot in [a, b] {
             if c.slots[slot].refusals >= 2 {
                 return false;
             }
         }
     }
-    // It may have ended in this moment.
+    // It may have just exited.
     let ended = c.wait_exit(b, Duration::from_millis(20)).await;
     ended == End::StillRunning
 }

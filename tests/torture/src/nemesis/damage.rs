@@ -1,5 +1,5 @@
-//! Damage of what lies on a node's disk: bits that rot, records and segments zeroed or cut, files
-//! cut short. The node may refuse by name or heal itself; no client may notice.
+//! Disk corruption: flipped bits, zeroed or truncated log segments, and truncated files. The node
+//! may exit with a documented error or repair itself, but no client may see wrong data.
 
 use std::fs;
 use std::io;
@@ -11,11 +11,11 @@ use crate::cluster::{Cluster, End};
 use crate::random::Rng;
 
 pub const BLOCK_BYTES: u64 = 4096;
-/// A block of the journal begins so, after its checksum; the number of its record follows a salt
-/// (docs/formats.md).
+/// The magic that follows the checksum of a log block. A salt and the record's number come next
+/// (see docs/formats.md).
 const JOURNAL_MAGIC: &[u8] = b"CFJ2";
 
-/// What a file of a data directory is.
+/// The kinds of files in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     State,
@@ -32,7 +32,7 @@ impl FileKind {
     const ALL: [Self; 5] = [Self::State, Self::Log, Self::Journal, Self::Snapshot, Self::Marker];
 }
 
-/// The files of a kind in a data directory, by name.
+/// Returns the files of a kind in a data directory, sorted by name.
 pub fn files(dir: &Path, kind: FileKind) -> Vec<PathBuf> {
     let list = |dir: &Path| -> Vec<PathBuf> {
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -62,7 +62,7 @@ pub fn files(dir: &Path, kind: FileKind) -> Vec<PathBuf> {
     found.into_iter().filter(|path| path.is_file()).collect()
 }
 
-/// Has a node write a snapshot file, which it does only on request.
+/// Makes a node write a snapshot file, which it does only on request.
 async fn save_snapshot(c: &Cluster, slot: usize) {
     let _may_be_down = c.client(&[slot], 10_000, 5_000, false).snapshot().open().await;
 }
@@ -82,7 +82,7 @@ fn used_blocks(path: &Path) -> Vec<u64> {
     blocks.filter(|(_, b)| b.iter().any(|byte| *byte != 0)).map(|(i, _)| i as u64).collect()
 }
 
-/// The blocks of the journal that hold records, those written last first.
+/// Returns the log blocks that hold records, newest first.
 pub fn newest_blocks(dir: &Path) -> Vec<(PathBuf, u64)> {
     let mut found: Vec<(u64, PathBuf, u64)> = vec![];
     for path in files(dir, FileKind::Journal) {
@@ -100,10 +100,10 @@ pub fn newest_blocks(dir: &Path) -> Vec<(PathBuf, u64)> {
     found.into_iter().map(|(_, path, block)| (path, block)).collect()
 }
 
-/// Bits flipped in one file of any kind, of a stopped node or under a running one, which is started
-/// again some time later.
+/// Flips bits in one file of any kind. The node is either stopped, or is running and is restarted
+/// some time later.
 pub async fn flip(c: &mut Cluster, rng: &mut Rng, running: bool) {
-    c.rest_between(rng, 500, 2_000).await;
+    c.wait_between(rng, 500, 2_000).await;
     let slot = rng.index(c.initial_members);
     let kind = *rng.one_of(&FileKind::ALL);
     if kind == FileKind::Snapshot {
@@ -120,7 +120,7 @@ pub async fn flip(c: &mut Cluster, rng: &mut Rng, running: bool) {
     }
     let paths = files(&c.slots[slot].dir, kind);
     if paths.is_empty() {
-        c.say(format!("slot {slot} has no {kind:?}"));
+        c.log_event(format!("slot {slot} has no {kind:?}"));
         return c.start_if_dead(slot);
     }
     let path = rng.one_of(&paths).clone();
@@ -130,25 +130,25 @@ pub async fn flip(c: &mut Cluster, rng: &mut Rng, running: bool) {
     c.slots[slot].damaged = Some(format!("flips in {kind:?}"));
     c.slots[slot].refusals = 0;
     for _ in 0..count {
-        // As many choices whatever is there.
+        // Draw the same number of random values whatever the file holds.
         let (block, within, bit) = (rng.next(), rng.below(BLOCK_BYTES), rng.below(8) as u8);
         let Some(block) = blocks.get((block % blocks.len().max(1) as u64) as usize) else { break };
         let offset = (block * BLOCK_BYTES + within).min(length.saturating_sub(1));
         if let Err(error) = flip_bit(&path, offset, bit) {
-            c.say(format!("{}: {error}", path.display()));
+            c.log_event(format!("{}: {error}", path.display()));
         }
     }
     if running {
-        c.rest_between(rng, 1_000, 4_000).await;
+        c.wait_between(rng, 1_000, 4_000).await;
         c.kill(slot);
-        c.rest_between(rng, 0, 500).await;
+        c.wait_between(rng, 0, 500).await;
     }
     start_damaged(c, rng, slot).await;
 }
 
-/// Records zeroed, a segment zeroed, or cut to half or to nothing, after a kill.
+/// Kills a node, and then zeroes log blocks, or zeroes, halves or empties a log segment.
 pub async fn journal(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 800, 2_500).await;
+    c.wait_between(rng, 800, 2_500).await;
     let slot = rng.index(c.initial_members);
     c.kill(slot);
     let how = *rng.one_of(&["a block zeroed", "five blocks zeroed", "zeroed", "half", "nothing"]);
@@ -164,7 +164,7 @@ pub async fn journal(c: &mut Cluster, rng: &mut Rng) {
 fn damage_journal(dir: &Path, how: &str, which: u64, place: u64) -> io::Result<()> {
     let write = |path: &Path| fs::File::options().write(true).open(path);
     if let "a block zeroed" | "five blocks zeroed" = how {
-        // What was written last is nowhere else yet.
+        // The newest records are not in the state yet.
         let count = if how == "a block zeroed" { 1 } else { 5 };
         for (path, block) in newest_blocks(dir).into_iter().skip(place as usize).take(count) {
             write(&path)?.write_all_at(&[0; BLOCK_BYTES as usize], block * BLOCK_BYTES)?;
@@ -184,9 +184,9 @@ fn damage_journal(dir: &Path, how: &str, which: u64, place: u64) -> io::Result<(
     }
 }
 
-/// A database or a log file that is shorter than it says.
+/// Truncates the state database or a log file of a stopped node.
 pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 800, 2_500).await;
+    c.wait_between(rng, 800, 2_500).await;
     let slot = rng.index(c.initial_members);
     let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal]);
     let end = c.stop(slot).await;

@@ -1,16 +1,16 @@
-//! Leadership that moves, also to those who cannot take it.
+//! Leadership transfers, also to nodes that are dead or frozen, and demotions.
 
 use std::time::{Duration, Instant};
 
-use super::operator::first_words;
+use super::operator::error_summary;
 use crate::cluster::Cluster;
 use crate::random::{Rng, Stream};
 
-/// A stream of its own, beside those of the strikes.
+/// The number of the random stream for background transfers. No strike uses it.
 const MOVER: u64 = u64::MAX;
 
-pub async fn hand_over(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 200, 900).await;
+pub async fn transfer(c: &mut Cluster, rng: &mut Rng) {
+    c.wait_between(rng, 200, 900).await;
     let named = rng.chance(70);
     let target = rng.index(c.initial_members);
     let to = named.then(|| format!("n{target}"));
@@ -20,14 +20,14 @@ pub async fn hand_over(c: &mut Cluster, rng: &mut Rng) {
     match client.cluster().move_leader(to).await {
         Ok(_) => c.ended("move:ok"),
         Err(error) => {
-            c.say(format!("move-leader: {error}"));
-            c.ended(format!("move:{}", first_words(&error)));
+            c.log_event(format!("move-leader: {error}"));
+            c.ended(format!("move:{}", error_summary(&error)));
         }
     }
 }
 
-pub async fn to_who_cannot(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 1_500, 2_500).await;
+pub async fn to_unavailable(c: &mut Cluster, rng: &mut Rng) {
+    c.wait_between(rng, 1_500, 2_500).await;
     let leader = c.leader_or_any(rng).await;
     let target = (leader + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
     let dead = rng.chance(40);
@@ -37,7 +37,7 @@ pub async fn to_who_cannot(c: &mut Cluster, rng: &mut Rng) {
         c.freeze(target)
     }
     if rng.chance(50) {
-        c.rest_between(rng, 100, 1_500).await;
+        c.wait_between(rng, 100, 1_500).await;
     }
     let state = if dead { "dead" } else { "frozen" };
     c.fault(format!("move-leader to {target}, which is {state}"));
@@ -48,35 +48,35 @@ pub async fn to_who_cannot(c: &mut Cluster, rng: &mut Rng) {
     let result = client.cluster().move_leader(to).await;
     let text = match &result {
         Ok(response) => format!("done: {response}"),
-        Err(error) => first_words(error),
+        Err(error) => error_summary(error),
     };
     let ms = asked.elapsed().as_millis();
-    c.say(format!("move-leader answered after {ms} ms: {text}"));
+    c.log_event(format!("move-leader answered after {ms} ms: {text}"));
     c.ended(format!("move-frozen:{}:{ms}ms", text.replace(':', "")));
-    c.rest_between(rng, 1_500, 3_500).await;
+    c.wait_between(rng, 1_500, 3_500).await;
     if dead { c.start(target) } else { c.thaw(target) }
 }
 
 pub async fn demote(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 300, 1_500).await;
+    c.wait_between(rng, 300, 1_500).await;
     let client = c.client_of_all(8_000, 3_000, true);
     let slot = rng.index(c.initial_members);
     let node = c.slots[slot].name.clone();
     c.fault(format!("demote {node}"));
     let result = client.cluster().demote(&node).await;
-    c.ended(format!("demote:{}", result.map_or_else(|e| first_words(&e), |_| "ok".into())));
-    c.rest_between(rng, 0, 800).await;
+    c.ended(format!("demote:{}", result.map_or_else(|e| error_summary(&e), |_| "ok".into())));
+    c.wait_between(rng, 0, 800).await;
     for _ in 0..40 {
         match client.cluster().promote(&node).await {
             Ok(_) => return c.ended("promote:ok"),
-            Err(error) => c.ended(format!("promote:{}", first_words(&error))),
+            Err(error) => c.ended(format!("promote:{}", error_summary(&error))),
         }
-        c.rest(150).await;
+        c.wait(150).await;
     }
 }
 
-/// Moves leadership beside everything else until the time is over.
-pub fn move_all_the_time(c: &Cluster, seed: u64, until: Instant) {
+/// Transfers leadership repeatedly in the background until the deadline.
+pub fn transfer_repeatedly(c: &Cluster, seed: u64, until: Instant) {
     let client = c.client_of_all(2_000, 800, false);
     let mut rng = Rng::stream(seed, Stream::Strikes, MOVER);
     let world = c.world.clone();
@@ -84,7 +84,7 @@ pub fn move_all_the_time(c: &Cluster, seed: u64, until: Instant) {
         while Instant::now() < until {
             tokio::time::sleep(Duration::from_millis(rng.between(150, 1_200))).await;
             world.leadership_moves();
-            // Refused or not: the next one comes.
+            // A failed transfer is ignored, because another one follows.
             let _ = client.cluster().move_leader(None).await;
         }
     });

@@ -1,11 +1,11 @@
-//! Members that come and go while others die.
+//! Joins, removals and replacements under faults.
 
 use std::time::{Duration, Instant};
 
 use chainfire::client::{ChangeMember, Cluster as Members};
 use chainfire::types::MemberRole;
 
-use super::operator::{has_role, join_anew};
+use super::operator::{has_role, join_new_node};
 use super::snapshots::compact_to;
 use crate::cluster::{Cluster, Disk, End, Loss};
 use crate::random::Rng;
@@ -15,36 +15,36 @@ const LEAVE_ATTEMPTS: u32 = 40;
 /// The exit code of a node that was removed.
 const REMOVED: End = End::Code(13);
 
-/// What happens amid a join.
+/// The fault that accompanies a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Upset {
+pub enum Disruption {
     Nothing,
-    /// Somebody dies.
+    /// A node is killed.
     Kill,
-    /// As `Kill`, and the new machine has a name that was there before.
+    /// Like `Kill`, and the new node reuses the name of an earlier member.
     SameName,
-    /// Somebody is cut off.
+    /// A node is isolated.
     Cut,
-    /// The power goes, during and after it.
+    /// The power fails during the join and again after it.
     Power,
-    /// The newcomer dies soon after it.
+    /// The new node is killed soon after the join.
     Afterwards,
 }
 
-/// One member more, one less; or one in another's place.
-pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, upset: Upset) {
-    c.rest_between(rng, 300, 1_000).await;
+/// Adds a member and then removes one, or replaces one member with a new one.
+pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, disruption: Disruption) {
+    c.wait_between(rng, 300, 1_000).await;
     let Some(empty) = (0..c.slots.len()).find(|slot| !c.slots[*slot].wanted) else { return };
     let replace = rng.chance(50);
-    let same_name = (upset == Upset::SameName).then(|| format!("n{empty}"));
-    join_anew(c, empty, replace, same_name);
+    let same_name = (disruption == Disruption::SameName).then(|| format!("n{empty}"));
+    join_new_node(c, empty, replace, same_name);
     let name = c.slots[empty].name.clone();
     let why = if replace { " to replace" } else { "" };
     c.fault(format!("{name} joins in slot {empty}{why}"));
-    await_join(c, rng, empty, replace, upset).await;
-    match upset {
-        Upset::Power => power_after_join(c, rng, empty).await,
-        Upset::Afterwards => kill_after_join(c, rng, empty).await,
+    await_join(c, rng, empty, replace, disruption).await;
+    match disruption {
+        Disruption::Power => power_after_join(c, rng, empty).await,
+        Disruption::Afterwards => kill_after_join(c, rng, empty).await,
         _ => {}
     }
     let others: Vec<usize> =
@@ -59,17 +59,23 @@ pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, upset: Upset) {
     leave(c, leaving, successor).await;
 }
 
-/// The same with a compaction after the join.
+/// Like [`join_and_leave`], followed by a compaction.
 pub async fn join_and_compact(c: &mut Cluster, rng: &mut Rng) {
-    join_and_leave(c, rng, Upset::Afterwards).await;
+    join_and_leave(c, rng, Disruption::Afterwards).await;
     compact_to(c, 100).await;
 }
 
-pub async fn await_join(c: &mut Cluster, rng: &mut Rng, slot: usize, learner: bool, upset: Upset) {
+pub async fn await_join(
+    c: &mut Cluster,
+    rng: &mut Rng,
+    slot: usize,
+    learner: bool,
+    disruption: Disruption,
+) {
     let begun = Instant::now();
     let name = c.slots[slot].name.clone();
     let wanted = if learner { MemberRole::Learner } else { MemberRole::Voter };
-    let amid = !matches!(upset, Upset::Nothing | Upset::Afterwards);
+    let amid = !matches!(disruption, Disruption::Nothing | Disruption::Afterwards);
     let mut due = amid.then(|| Duration::from_millis(rng.between(0, 1_200)));
     while !has_role(c, &name, wanted).await {
         if begun.elapsed() > JOIN_MAX {
@@ -79,35 +85,35 @@ pub async fn await_join(c: &mut Cluster, rng: &mut Rng, slot: usize, learner: bo
         }
         if due.is_some_and(|due| begun.elapsed() > due) {
             due = None;
-            upset_join(c, rng, slot, upset).await;
+            disrupt_join(c, rng, slot, disruption).await;
         }
-        c.rest(50).await;
+        c.wait(50).await;
     }
     c.ended(format!("join:{}ms", begun.elapsed().as_millis()));
 }
 
-async fn upset_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize, upset: Upset) {
+async fn disrupt_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize, disruption: Disruption) {
     let victim = match rng.below(3) {
         0 => newcomer,
         1 => c.leader_or_any(rng).await,
         _ => c.any(rng),
     };
-    match upset {
-        Upset::Power => {
+    match disruption {
+        Disruption::Power => {
             let victims = if rng.chance(70) { vec![newcomer] } else { c.live() };
             cut_power(c, rng, victims, "amid the join");
         }
-        Upset::Cut => {
+        Disruption::Cut => {
             c.fault(format!("isolate {victim} amid the join"));
             let network = c.network.clone().expect("a switch");
             network.isolate(victim, c.slots.len());
-            c.rest_between(rng, 500, 3_000).await;
+            c.wait_between(rng, 500, 3_000).await;
             network.heal();
         }
         _ => {
             c.fault(format!("kill -9 {victim} amid the join"));
             c.kill(victim);
-            c.rest_between(rng, 10, 500).await;
+            c.wait_between(rng, 10, 500).await;
             c.start(victim);
         }
     }
@@ -122,29 +128,30 @@ fn cut_power(c: &mut Cluster, rng: &mut Rng, victims: Vec<usize>, when: &str) {
     }
 }
 
-/// It votes from now on: what it promised must be on its disk.
+/// Cuts the power after a join. The new member may vote now, so what it acknowledged must be
+/// durable.
 async fn power_after_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
-    c.rest_between(rng, 0, 300).await;
+    c.wait_between(rng, 0, 300).await;
     let victims = if rng.chance(60) { vec![newcomer] } else { c.live() };
     debug_assert_ne!(c.slots[newcomer].disk, Disk::Plain);
     cut_power(c, rng, victims, "after the join");
-    c.rest(1_500).await;
+    c.wait(1_500).await;
 }
 
 /// Kills members, mostly the newcomer, right after a join.
 async fn kill_after_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
     for _ in 0..rng.between(1, 3) {
-        c.rest_between(rng, 20, 900).await;
+        c.wait_between(rng, 20, 900).await;
         let any = c.any(rng);
         let victim = if rng.chance(75) { newcomer } else { any };
         c.fault(format!("kill -9 {victim} after the join"));
         c.kill(victim);
-        c.rest_between(rng, 10, 400).await;
+        c.wait_between(rng, 10, 400).await;
         c.start(victim);
     }
 }
 
-/// Takes a member out, for a successor if there is one, and waits for its process's end.
+/// Removes a member, or replaces it with `successor`, and waits for its process to exit.
 pub async fn leave(c: &mut Cluster, slot: usize, successor: Option<String>) {
     let old = c.slots[slot].name.clone();
     let why = successor.as_ref().map_or(String::new(), |new| format!(" for {new}"));
@@ -176,31 +183,31 @@ async fn take_out(c: &mut Cluster, members: &Members, old: &str, change: &Change
             Ok(_) => return true,
             Err(error) => last = error.to_string(),
         }
-        c.say(last.clone());
+        c.log_event(last.clone());
         if members.members().await.is_ok_and(|m| m.iter().all(|m| m.name != old)) {
             return true;
         }
-        c.rest(300).await;
+        c.wait(300).await;
     }
     c.surprise(format!("{old} could not be removed: {last}"));
     false
 }
 
-/// Two join at the same time, and one dies meanwhile; then two leave.
+/// Joins two nodes concurrently while one node is killed, and then removes two members.
 pub async fn two(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 300, 1_000).await;
+    c.wait_between(rng, 300, 1_000).await;
     let empty: Vec<usize> = (0..c.slots.len()).filter(|slot| !c.slots[*slot].wanted).collect();
     for slot in &empty {
-        join_anew(c, *slot, false, None);
+        join_new_node(c, *slot, false, None);
     }
     let names: Vec<String> = empty.iter().map(|slot| c.slots[*slot].name.clone()).collect();
     c.fault(format!("{names:?} join"));
     let begun = Instant::now();
-    c.rest_between(rng, 0, 1_000).await;
+    c.wait_between(rng, 0, 1_000).await;
     let victim = c.any(rng);
     c.fault(format!("kill -9 {victim} amid the joins"));
     c.kill(victim);
-    c.rest_between(rng, 10, 500).await;
+    c.wait_between(rng, 10, 500).await;
     c.start(victim);
     for name in &names {
         while !has_role(c, name, MemberRole::Voter).await {
@@ -208,7 +215,7 @@ pub async fn two(c: &mut Cluster, rng: &mut Rng) {
                 let joins = c.client_of_all(3_000, 1_000, true).cluster().joins().await;
                 return c.surprise(format!("two joins took more than {JOIN_MAX:?}: {joins:?}"));
             }
-            c.rest(50).await;
+            c.wait(50).await;
         }
     }
     c.ended(format!("two-joined:{}ms", begun.elapsed().as_millis()));

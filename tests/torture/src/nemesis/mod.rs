@@ -1,17 +1,19 @@
-//! The faults. Each nemesis strikes again and again until its time is over.
+//! The fault injectors. A nemesis repeats its strike (inject a fault, then heal it) until the
+//! deadline.
 //!
-//! To add one: write a function `async fn (cluster, rng)` that waits a while, does one thing, says
-//! so with `Cluster::fault`, waits, and puts it right; add a line to `ALL`. Draw every choice from
-//! `rng`, which is new for each strike, and ask the cluster for what depends on the run.
+//! To add one, write an `async fn (cluster, rng)` that waits, injects one fault, records it with
+//! `Cluster::fault`, waits again, and heals it. Then add a line to `ALL`. Draw every random choice
+//! from `rng`, which is new for each strike, and query the cluster for anything that depends on the
+//! run.
 
 mod chaos;
 mod clocks;
 mod copies;
 mod damage;
 mod disks;
-mod distances;
 mod freezes;
 mod kills;
+mod latency;
 mod leadership;
 mod links;
 mod members;
@@ -30,8 +32,8 @@ use crate::cluster::{Cluster, Disk, Machines};
 use crate::random::{Rng, Stream};
 
 pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit};
-pub use members::{Upset, await_join, leave};
-pub use operator::join_anew;
+pub use members::{Disruption, await_join, leave};
+pub use operator::join_new_node;
 
 type Strike = for<'a> fn(&'a mut Cluster, &'a mut Rng) -> Pin<Box<dyn Future<Output = ()> + 'a>>;
 
@@ -39,15 +41,15 @@ pub struct Nemesis {
     pub name: &'static str,
     pub about: &'static str,
     pub machines: Machines,
-    /// 80 MB of values are there before the clients begin.
+    /// Whether 80 MB of values are written before the clients start.
     pub preloads: bool,
-    /// History is compacted meanwhile: it cannot be read back.
+    /// Whether history is compacted during the run, so that it cannot be read back.
     pub compacts: bool,
-    /// Leadership moves all the time, beside everything else.
+    /// Whether leadership is transferred continuously in the background.
     pub moves: bool,
-    /// It measures, and ends by itself.
+    /// Whether it strikes only once, however long that takes.
     pub once: bool,
-    /// `mix` takes it.
+    /// Whether `mix` includes it.
     pub mixed: bool,
     strike: Strike,
 }
@@ -68,10 +70,10 @@ const SPARE: Machines = Machines::plain(3, 4);
 const SWITCHED: Machines = THREE.switched();
 const SWITCHED_FIVE: Machines = FIVE.switched();
 const POWERED: Machines = THREE.on(Disk::FileSystem);
-const NOTED: Machines = THREE.on(Disk::Noted);
+const TRACKED: Machines = THREE.on(Disk::Tracked);
 const CLOCKED: Machines = THREE.with_clocks();
 
-/// Snapshots are taken and logs cut often.
+/// Takes snapshots and purges the log often.
 const SNAPSHOTS_OFTEN: &str = "[raft]\nsnapshot_every_entries = 200\nlog_kept_entries = 100\n\
                                log_bytes_max = 262144\n";
 /// The log must hold the writes made while an earlier release sends 80 MB, which can take 8 s.
@@ -92,7 +94,7 @@ const UPGRADE: Nemesis = Nemesis {
 
 /// Every nemesis.
 pub const ALL: &[Nemesis] = &[
-    nemesis("none", "no fault", THREE, |c, _| Box::pin(c.rest(500))),
+    nemesis("none", "no fault", THREE, |c, _| Box::pin(c.wait(500))),
     nemesis("kill-leader", "kill -9 of the leader", THREE, |c, r| Box::pin(kills::leader(c, r))),
     nemesis("kill-follower", "kill -9 of a follower", THREE, |c, r| {
         Box::pin(kills::follower(c, r))
@@ -117,27 +119,27 @@ pub const ALL: &[Nemesis] = &[
     }),
     nemesis("freeze-two", "SIGSTOP of two of five", FIVE, |c, r| Box::pin(freezes::two(c, r))),
     nemesis("freeze-all", "SIGSTOP of all", THREE, |c, r| Box::pin(freezes::all(c, r))),
-    nemesis("move-leader", "hand-overs", THREE, |c, r| Box::pin(leadership::hand_over(c, r))),
+    nemesis("move-leader", "hand-overs", THREE, |c, r| Box::pin(leadership::transfer(c, r))),
     nemesis("move-frozen", "hand-overs to who cannot take it", THREE, |c, r| {
-        Box::pin(leadership::to_who_cannot(c, r))
+        Box::pin(leadership::to_unavailable(c, r))
     }),
     nemesis("demote", "a voter becomes a learner and a voter again", THREE, |c, r| {
         Box::pin(leadership::demote(c, r))
     }),
     nemesis("members", "one joins, one leaves", SPARE.configured(LOG_SHORT), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Upset::Nothing))
+        Box::pin(members::join_and_leave(c, r, Disruption::Nothing))
     }),
     nemesis("members-kill", "a kill amid a join", SPARE.configured(LOG_SHORT), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Upset::Kill))
+        Box::pin(members::join_and_leave(c, r, Disruption::Kill))
     }),
     nemesis("members-net", "a cut amid a join", SPARE.switched().configured(LOG_SHORT), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Upset::Cut))
+        Box::pin(members::join_and_leave(c, r, Disruption::Cut))
     }),
     nemesis(
         "members-same-name",
         "a new machine of an old name",
         SPARE.configured(LOG_SHORT),
-        |c, r| Box::pin(members::join_and_leave(c, r, Upset::SameName)),
+        |c, r| Box::pin(members::join_and_leave(c, r, Disruption::SameName)),
     ),
     nemesis(
         "members-two",
@@ -148,7 +150,7 @@ pub const ALL: &[Nemesis] = &[
     Nemesis {
         moves: true,
         ..nemesis("members-move", "joins amid hand-overs", SPARE.configured(LOG_SHORT), |c, r| {
-            Box::pin(members::join_and_leave(c, r, Upset::Kill))
+            Box::pin(members::join_and_leave(c, r, Disruption::Kill))
         })
     },
     Nemesis {
@@ -157,14 +159,14 @@ pub const ALL: &[Nemesis] = &[
             "members-all",
             "joins amid hand-overs and cuts",
             SPARE.switched().configured(LOG_SHORT),
-            |c, r| Box::pin(members::join_and_leave(c, r, Upset::Cut)),
+            |c, r| Box::pin(members::join_and_leave(c, r, Disruption::Cut)),
         )
     },
     Nemesis {
         preloads: true,
         mixed: false,
         ..nemesis("big", "a newcomer dies right after a large join", SPARE, |c, r| {
-            Box::pin(members::join_and_leave(c, r, Upset::Afterwards))
+            Box::pin(members::join_and_leave(c, r, Disruption::Afterwards))
         })
     },
     Nemesis {
@@ -199,27 +201,27 @@ pub const ALL: &[Nemesis] = &[
         "power-snapshot",
         "no power amid a snapshot",
         POWERED.configured(SNAPSHOTS_OFTEN),
-        |c, r| Box::pin(power::amid_snapshot(c, r)),
+        |c, r| Box::pin(power::during_snapshot(c, r)),
     ),
     nemesis("power-join", "no power amid a join", SPARE.on(Disk::FileSystem), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Upset::Power))
+        Box::pin(members::join_and_leave(c, r, Disruption::Power))
     }),
-    nemesis("unsynced-all", "no power for all, blocks lost by choice", NOTED, |c, r| {
+    nemesis("unsynced-all", "no power for all, blocks lost by choice", TRACKED, |c, r| {
         Box::pin(power::cut(c, r, true))
     }),
-    nemesis("unsynced-one", "no power for one, blocks lost by choice", NOTED, |c, r| {
+    nemesis("unsynced-one", "no power for one, blocks lost by choice", TRACKED, |c, r| {
         Box::pin(power::cut(c, r, false))
     }),
     nemesis(
         "unsynced-snapshot",
         "blocks lost amid a snapshot",
-        NOTED.configured(SNAPSHOTS_OFTEN),
-        |c, r| Box::pin(power::amid_snapshot(c, r)),
+        TRACKED.configured(SNAPSHOTS_OFTEN),
+        |c, r| Box::pin(power::during_snapshot(c, r)),
     ),
-    nemesis("unsynced-join", "blocks lost amid a join", SPARE.on(Disk::Noted), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Upset::Power))
+    nemesis("unsynced-join", "blocks lost amid a join", SPARE.on(Disk::Tracked), |c, r| {
+        Box::pin(members::join_and_leave(c, r, Disruption::Power))
     }),
-    nemesis("disk-lies", "one disk syncs nothing and loses its power", NOTED, |c, r| {
+    nemesis("disk-lies", "one disk syncs nothing and loses its power", TRACKED, |c, r| {
         Box::pin(power::liar(c, r))
     }),
     nemesis("clock-wall", "wall clocks minutes apart", CLOCKED, |c, r| {
@@ -254,7 +256,7 @@ pub const ALL: &[Nemesis] = &[
         Machines::plain(3, 4),
         |c, r| Box::pin(copies::beside_original(c, r)),
     ),
-    nemesis("net-none", "the switch alone", SWITCHED, |c, _| Box::pin(c.rest(500))),
+    nemesis("net-none", "the switch alone", SWITCHED, |c, _| Box::pin(c.wait(500))),
     nemesis("isolate-leader", "the leader cut off", SWITCHED, |c, r| {
         Box::pin(partitions::isolate(c, r, 100))
     }),
@@ -291,11 +293,11 @@ pub const ALL: &[Nemesis] = &[
         Box::pin(chaos::strike(c, r))
     }),
     nemesis("chaos5", "the same among five", SWITCHED_FIVE, |c, r| Box::pin(chaos::strike(c, r))),
-    measure("rtt", "distances, measured", |c, r| Box::pin(distances::round_trips(c, r))),
+    measure("rtt", "distances, measured", |c, r| Box::pin(latency::round_trips(c, r))),
     measure("blackout", "outages of the switch, measured", |c, r| {
-        Box::pin(distances::blackout(c, r))
+        Box::pin(latency::blackout(c, r))
     }),
-    measure("cutoff", "a follower cut off, measured", |c, r| Box::pin(distances::cut_off(c, r))),
+    measure("cutoff", "a follower cut off, measured", |c, r| Box::pin(latency::cut_off(c, r))),
 ];
 
 const fn measure(name: &'static str, about: &'static str, strike: Strike) -> Nemesis {
@@ -307,11 +309,11 @@ impl Nemesis {
         ALL.iter().find(|nemesis| nemesis.name == name)
     }
 
-    /// Strikes until the time is over. Each strike draws from a stream of its own, so that what it
-    /// chooses does not depend on how far others came.
+    /// Strikes until the deadline. Each strike has its own random stream, so that its choices do
+    /// not depend on how many values earlier strikes drew.
     pub async fn run(&self, cluster: &mut Cluster, seed: u64, until: Instant) {
         if self.moves {
-            leadership::move_all_the_time(cluster, seed, until);
+            leadership::transfer_repeatedly(cluster, seed, until);
         }
         for strike in 0.. {
             if Instant::now() >= until {

@@ -1,4 +1,4 @@
-//! The command line of the previous release as a client. Its writes are checked like all others.
+//! Uses the previous release's command line as a client. Its writes are checked like all others.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,4 @@
-//! What an operator does: start what was damaged, and put a new machine in the place of one that
-//! refuses to start.
+//! Operator actions: restart a damaged node, and replace it if it refuses to start.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,27 +9,28 @@ use chainfire::types::MemberRole;
 use crate::cluster::Cluster;
 use crate::random::Rng;
 
-/// A damaged node has this long to serve again or to refuse.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// After so many refusals the operator believes it.
+/// How long a damaged node may take to serve again or to refuse to start.
+const RECOVERY_MAX: Duration = Duration::from_secs(20);
+/// The operator replaces a node after this many refusals.
 const REFUSALS_MAX: u32 = 2;
 
-/// An error in few words, without numbers, to be counted.
-pub fn first_words(error: &Error) -> String {
+/// Returns the start of an error message without digits, so that similar errors are counted
+/// together.
+pub fn error_summary(error: &Error) -> String {
     error.to_string().chars().filter(|c| !c.is_ascii_digit()).take(60).collect()
 }
 
-/// How a damaged node went on.
+/// How a damaged node recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// It serves again, without anybody's help.
+    /// It serves again without intervention.
     Healed,
-    /// It refused by name; a new machine took its place.
+    /// It refused to start, and a new node replaced it.
     Replaced,
 }
 
-/// Starts a node that was damaged. It may refuse by name, and then is replaced; or it serves again
-/// and has caught up. Anything else is a surprise.
+/// Starts a damaged node. It must either catch up and serve, or exit with a documented error, in
+/// which case it is replaced. Anything else is a surprise.
 pub async fn start_damaged(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Recovery {
     c.slots[slot].refusals = 0;
     if c.slots[slot].child.is_none() {
@@ -39,20 +39,20 @@ pub async fn start_damaged(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Recov
     await_recovery(c, rng, slot).await
 }
 
-/// Waits for what becomes of a damaged node.
+/// Waits until a damaged node has recovered or has been replaced.
 pub async fn await_recovery(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Recovery {
     let what = c.slots[slot].damaged.clone().unwrap_or_default();
     let begun = Instant::now();
-    // What others have applied now it must have then.
+    // The node has caught up once it has applied everything that the others have applied by now.
     let want = c.statuses().await.iter().map(|(_, s)| s.applied_index).max().unwrap_or(0);
     let mut recovery = None;
-    while begun.elapsed() < PATIENCE && recovery.is_none() {
+    while begun.elapsed() < RECOVERY_MAX && recovery.is_none() {
         if c.slots[slot].refusals >= REFUSALS_MAX {
             recovery = Some(Recovery::Replaced);
         } else if caught_up(c, slot, want).await {
             recovery = Some(Recovery::Healed);
         } else {
-            c.rest(100).await;
+            c.wait(100).await;
         }
     }
     let ms = begun.elapsed().as_millis();
@@ -62,17 +62,17 @@ pub async fn await_recovery(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Reco
         Recovery::Replaced
     });
     c.ended(format!("after {}:{recovery:?}:{ms}ms", kind_of(&what)));
-    c.say(format!("slot {slot} after {what}: {recovery:?}"));
+    c.log_event(format!("slot {slot} after {what}: {recovery:?}"));
     if recovery == Recovery::Replaced {
         replace_machine(c, slot).await;
     }
-    // What it does next has no excuse. Let it be seen doing something first.
-    c.rest_between(rng, 1_000, 2_500).await;
+    // Let the node run for a while. After that, the damage no longer excuses an exit.
+    c.wait_between(rng, 1_000, 2_500).await;
     c.slots[slot].damaged = None;
     recovery
 }
 
-/// The first words of what was done, to be counted.
+/// Returns the first words of a damage description, under which outcomes are counted.
 fn kind_of(what: &str) -> String {
     what.split_whitespace().take(4).collect::<Vec<_>>().join(" ")
 }
@@ -84,7 +84,7 @@ async fn caught_up(c: &Cluster, slot: usize, want: u64) -> bool {
         .any(|(s, status)| *s == slot && status.applied_index >= want && status.leader_id.is_some())
 }
 
-/// Takes the member in a slot out of the cluster, and puts a machine of a new name there.
+/// Removes the member in a slot, and joins a node with a new name in its place.
 pub async fn replace_machine(c: &mut Cluster, slot: usize) {
     c.kill(slot);
     c.slots[slot].wanted = false;
@@ -102,16 +102,16 @@ pub async fn replace_machine(c: &mut Cluster, slot: usize) {
             let text = format!("{old} could not be removed: {result:?}");
             return c.surprise(text);
         }
-        c.rest(300).await;
+        c.wait(300).await;
     }
-    join_anew(c, slot, false, None);
+    join_new_node(c, slot, false, None);
     let name = c.slots[slot].name.clone();
     while begun.elapsed() < Duration::from_secs(70) {
         if has_role(c, &name, MemberRole::Voter).await {
             c.ended(format!("replaced:{}ms", begun.elapsed().as_millis()));
             return;
         }
-        c.rest(100).await;
+        c.wait(100).await;
     }
     let tail = c.log_tail(slot, 3);
     c.surprise(format!("join of {name} in place of {old} took more than 40 s: {tail}"));
@@ -123,9 +123,9 @@ pub async fn has_role(c: &Cluster, name: &str, role: MemberRole) -> bool {
     members.is_ok_and(|members| members.iter().any(|m| m.name == name && m.role == role))
 }
 
-/// Starts a new machine in an empty slot: a directory of its own, a name of its own unless one is
+/// Starts a joining node in an empty slot. It gets a new directory, and a new name unless one is
 /// given.
-pub fn join_anew(c: &mut Cluster, slot: usize, learner: bool, name: Option<String>) {
+pub fn join_new_node(c: &mut Cluster, slot: usize, learner: bool, name: Option<String>) {
     let contacts: Vec<String> = (0..c.slots.len())
         .filter(|other| *other != slot && c.slots[*other].wanted)
         .map(|other| c.client_addr(other))
@@ -133,7 +133,7 @@ pub fn join_anew(c: &mut Cluster, slot: usize, learner: bool, name: Option<Strin
     let place = &mut c.slots[slot];
     place.generation += 1;
     let new = format!("n{slot}g{}", place.generation);
-    // A disk is small: the old machine's directory goes with it.
+    // The disk may be small, so delete the old node's directory.
     let _ = fs::remove_dir_all(&place.dir);
     place.dir.set_file_name(&new);
     place.log.set_file_name(format!("{new}.log"));
@@ -143,6 +143,6 @@ pub fn join_anew(c: &mut Cluster, slot: usize, learner: bool, name: Option<Strin
         join.push("--learner".into());
     }
     place.join = Some(join);
-    c.forget_notes(slot);
+    c.clear_disk_log(slot);
     c.start(slot);
 }

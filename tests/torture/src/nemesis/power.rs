@@ -1,4 +1,4 @@
-//! Power cuts: what was not synced is lost.
+//! Power failures, in which unsynced data is lost.
 
 use crate::cluster::{Cluster, Disk, Loss};
 use crate::random::Rng;
@@ -8,27 +8,27 @@ fn loss(rng: &mut Rng) -> Loss {
 }
 
 pub async fn cut(c: &mut Cluster, rng: &mut Rng, all: bool) {
-    c.rest_between(rng, 1_500, 4_000).await;
+    c.wait_between(rng, 1_500, 4_000).await;
     let one = c.any(rng);
     let victims: Vec<usize> = if all { (0..c.initial_members).collect() } else { vec![one] };
     let loss = loss(rng);
     c.fault(format!("power cut at {victims:?}, {loss:?}"));
     c.power_cut(&victims, loss);
-    c.rest_between(rng, 0, 300).await;
+    c.wait_between(rng, 0, 300).await;
     for slot in victims {
         c.start(slot);
-        c.rest_between(rng, 0, 200).await;
+        c.wait_between(rng, 0, 200).await;
     }
 }
 
-pub async fn amid_snapshot(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 300, 1_200).await;
+pub async fn during_snapshot(c: &mut Cluster, rng: &mut Rng) {
+    c.wait_between(rng, 300, 1_200).await;
     let slot = c.follower(rng).await;
     c.fault(format!("SIGSTOP {slot}, to fall behind"));
     c.freeze(slot);
-    c.rest_between(rng, 2_000, 4_000).await;
+    c.wait_between(rng, 2_000, 4_000).await;
     c.thaw(slot);
-    c.rest_between(rng, 10, 1_000).await;
+    c.wait_between(rng, 10, 1_000).await;
     let victims: Vec<usize> =
         if rng.chance(50) { vec![slot] } else { (0..c.initial_members).collect() };
     let loss = loss(rng);
@@ -37,23 +37,23 @@ pub async fn amid_snapshot(c: &mut Cluster, rng: &mut Rng) {
     for slot in victims {
         c.start(slot);
     }
-    c.rest(1_000).await;
+    c.wait(1_000).await;
 }
 
-/// One node's disk says "synced" before anything is safe, and loses its power. The node may refuse
-/// by name or heal itself; no client may notice.
+/// Makes one node's disk acknowledge syncs without persisting anything, and then cuts its power.
+/// The node may exit with a documented error or repair itself, but no client may see wrong data.
 pub async fn liar(c: &mut Cluster, rng: &mut Rng) {
     let slot = rng.index(c.initial_members);
-    c.say(format!("the disk of {slot} begins to lie"));
+    c.log_event(format!("the disk of {slot} begins to lie"));
     c.stop(slot).await;
-    c.forget_notes(slot);
+    c.clear_disk_log(slot);
     c.slots[slot].disk = Disk::Lying;
     c.start(slot);
-    c.rest_between(rng, 2_000, 5_000).await;
+    c.wait_between(rng, 2_000, 5_000).await;
     let loss = loss(rng);
     c.fault(format!("power cut at {slot}, whose disk lies, {loss:?}"));
     c.slots[slot].damaged = Some("a disk that lied".into());
     c.power_cut(&[slot], loss);
-    c.slots[slot].disk = Disk::Noted;
+    c.slots[slot].disk = Disk::Tracked;
     super::operator::start_damaged(c, rng, slot).await;
 }

@@ -1,22 +1,23 @@
-//! An acknowledged write whose only witness is away.
+//! Corrupts acknowledged log entries while their only other copy is unavailable.
 
 use super::damage::{BLOCK_BYTES, flip_bit, newest_blocks};
 use super::operator::await_recovery;
 use crate::cluster::Cluster;
 use crate::random::Rng;
 
-/// One follower is dead while the leader and the other acknowledge; both die, the last blocks of
-/// the other's journal rot, and it starts beside the one that was away. The two may elect nobody:
-/// only the leader has what was acknowledged. Then the leader returns, and all go on.
+/// One follower is down while the leader and the other follower acknowledge writes. Both are then
+/// killed, the last log blocks of that follower are corrupted, and the two followers start. They
+/// must not elect a leader, because only the old leader has the acknowledged entries. Finally the
+/// old leader returns, and the cluster must recover.
 pub async fn lost(c: &mut Cluster, rng: &mut Rng) {
-    c.rest_between(rng, 800, 2_000).await;
+    c.wait_between(rng, 800, 2_000).await;
     let leader = c.leader_or_any(rng).await;
     let first = (leader + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
     let other =
         (0..c.initial_members).find(|slot| *slot != leader && *slot != first).expect("three");
     c.fault(format!("slot {first} is away"));
     c.kill(first);
-    c.rest_between(rng, 1_000, 2_000).await;
+    c.wait_between(rng, 1_000, 2_000).await;
     c.fault(format!("leader {leader} and {other} die; the last blocks of {other} rot"));
     c.kill(leader);
     c.kill(other);
@@ -30,8 +31,8 @@ pub async fn lost(c: &mut Cluster, rng: &mut Rng) {
     }
     c.start(other);
     c.start(first);
-    c.rest(4_000).await;
-    c.say(format!("slot {leader} returns"));
+    c.wait(4_000).await;
+    c.log_event(format!("slot {leader} returns"));
     c.start(leader);
     await_recovery(c, rng, other).await;
 }

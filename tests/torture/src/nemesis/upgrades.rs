@@ -3,24 +3,24 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::members::{Upset, await_join, leave};
+use super::members::{Disruption, await_join, leave};
 use super::old_client;
-use super::operator::join_anew;
+use super::operator::join_new_node;
 use crate::cluster::{Cluster, End};
 use crate::random::Rng;
 
 /// How long any one step may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_MAX: Duration = Duration::from_secs(60);
 /// The slot in which nodes join.
 const SPARE: usize = 3;
 /// What both releases log when members diverge or a node discards its data.
 const DISTRUST: [&str; 2] = ["states differ", "this node does not trust what it holds"];
 
-type Step = Result<(), String>;
+type StepResult = Result<(), String>;
 
-/// Runs the whole journey on three nodes that began with the previous release.
+/// Runs the whole upgrade sequence on three nodes that started with the previous release.
 pub async fn roll(c: &mut Cluster, rng: &mut Rng) {
-    if let Err(finding) = journey(c, rng).await {
+    if let Err(finding) = upgrade_sequence(c, rng).await {
         c.surprise(finding);
     }
     for slot in 0..c.slots.len() {
@@ -28,7 +28,7 @@ pub async fn roll(c: &mut Cluster, rng: &mut Rng) {
     }
 }
 
-async fn journey(c: &mut Cluster, rng: &mut Rng) -> Step {
+async fn upgrade_sequence(c: &mut Cluster, rng: &mut Rng) -> StepResult {
     let (old, new) = (c.slots[0].bin.clone(), c.bin.clone());
     let mut order = [0, 1, 2];
     join_and_leave(c, rng, &new).await?;
@@ -53,8 +53,9 @@ async fn journey(c: &mut Cluster, rng: &mut Rng) -> Step {
     join_and_leave(c, rng, &new).await
 }
 
-/// `leader` takes over, cannot finish the upgrade, sends `follower` a snapshot, and is killed.
-async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize) -> Step {
+/// Makes `leader` the leader and checks that it cannot finish the upgrade. It then sends `follower`
+/// a snapshot and is killed.
+async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize) -> StepResult {
     let cluster = c.client_of_all(5_000, 2_000, true).cluster();
     c.fault(format!("slot {leader} leads, and slot {follower} falls behind its log"));
     let lead = async |c: &mut Cluster| {
@@ -86,11 +87,11 @@ async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize)
     start(c, leader, &c.slots[leader].bin.clone()).await
 }
 
-async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, bin: &Path) -> Step {
+async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, bin: &Path) -> StepResult {
     c.fault(format!("a node of {} joins", bin.display()));
     c.slots[SPARE].bin = bin.to_owned();
-    join_anew(c, SPARE, false, None);
-    await_join(c, rng, SPARE, false, Upset::Nothing).await;
+    join_new_node(c, SPARE, false, None);
+    await_join(c, rng, SPARE, false, Disruption::Nothing).await;
     until_it_serves(c, SPARE).await?;
     until_states_agree(c).await?;
     leave(c, SPARE, None).await;
@@ -98,8 +99,9 @@ async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, bin: &Path) -> Step {
     Ok(())
 }
 
-/// Finishes the upgrade. The old release then stops by name, whether or not its member saw that.
-async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -> Step {
+/// Finishes the upgrade. The old release must then report that it is too old, whether or not its
+/// member was running at the time.
+async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -> StepResult {
     until_states_agree(c).await?;
     if c.statuses().await.iter().any(|(_, status)| status.written_format >= status.reads_format) {
         return Err("the upgrade finished by itself".into());
@@ -115,7 +117,7 @@ async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -
         c.start(slot);
         let end = c.wait_exit(slot, Duration::from_secs(10)).await;
         c.kill(slot);
-        // One that needs a snapshot refuses it, and keeps running without serving.
+        // A member that needs a snapshot rejects it, and keeps running without serving.
         let log = c.log_tail(slot, 30);
         let named =
             ["run the newer release", "upgrade this node"].iter().any(|it| log.contains(it));
@@ -128,7 +130,7 @@ async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -
     Ok(())
 }
 
-async fn stop(c: &mut Cluster, slot: usize) -> Step {
+async fn stop(c: &mut Cluster, slot: usize) -> StepResult {
     c.fault(format!("SIGTERM {slot}"));
     match c.stop(slot).await {
         End::Code(0) => Ok(()),
@@ -136,20 +138,20 @@ async fn stop(c: &mut Cluster, slot: usize) -> Step {
     }
 }
 
-async fn start(c: &mut Cluster, slot: usize, bin: &Path) -> Step {
-    c.say(format!("slot {slot} starts {}", bin.display()));
+async fn start(c: &mut Cluster, slot: usize, bin: &Path) -> StepResult {
+    c.log_event(format!("slot {slot} starts {}", bin.display()));
     c.slots[slot].bin = bin.to_owned();
     c.start(slot);
     until_it_serves(c, slot).await
 }
 
-async fn until_it_serves(c: &mut Cluster, slot: usize) -> Step {
+async fn until_it_serves(c: &mut Cluster, slot: usize) -> StepResult {
     let client = c.client(&[slot], 1_000, 1_000, false);
     until(c, &format!("slot {slot} to serve"), async |_| client.get("upgrade").await.is_ok()).await
 }
 
 /// Waits until the leader has compared the state hashes after all that is applied now.
-async fn until_states_agree(c: &mut Cluster) -> Step {
+async fn until_states_agree(c: &mut Cluster) -> StepResult {
     let index = applied_index(c).await;
     let agreed = async |c: &mut Cluster| match c.leader().await {
         Some(leader) => c.metric(leader, "chainfire_states_agreed_index").await >= Some(index),
@@ -162,13 +164,17 @@ async fn applied_index(c: &Cluster) -> f64 {
     c.statuses().await.iter().map(|(_, status)| status.applied_index).max().unwrap_or(0) as f64
 }
 
-async fn until(c: &mut Cluster, what: &str, is_done: impl AsyncFn(&mut Cluster) -> bool) -> Step {
+async fn until(
+    c: &mut Cluster,
+    what: &str,
+    is_done: impl AsyncFn(&mut Cluster) -> bool,
+) -> StepResult {
     let begun = Instant::now();
     while !is_done(c).await {
-        if begun.elapsed() > PATIENCE {
-            return Err(format!("waited {PATIENCE:?} for {what}"));
+        if begun.elapsed() > STEP_MAX {
+            return Err(format!("waited {STEP_MAX:?} for {what}"));
         }
-        c.rest(100).await;
+        c.wait(100).await;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Every node's own state, now and at earlier revisions: all the same.
+//! Checks that all nodes have the same state, now and at earlier revisions.
 
 use chainfire::types::{KeyRange, KeyValue};
 
@@ -7,7 +7,7 @@ use crate::endpoints::Endpoints;
 /// Histories shorter than this are compared at their end only.
 const REVISIONS_MIN: u64 = 40;
 
-/// Compares the nodes that live, now and at `times` revisions spread over the history.
+/// Compares the running nodes, now and at `times` revisions spread over the history.
 pub async fn nodes(c: &Endpoints, live: &[usize], last: u64, times: u64) -> Vec<String> {
     let mut differences = vec![];
     let mut revisions = vec![0];
@@ -40,7 +40,7 @@ pub async fn nodes(c: &Endpoints, live: &[usize], last: u64, times: u64) -> Vec<
     differences
 }
 
-/// All that one node holds at a revision (0 = now).
+/// Reads all keys of one node at revision `at`, or at the current revision if that is 0.
 async fn read(c: &Endpoints, slot: usize, at: u64) -> Result<(u64, Vec<KeyValue>), String> {
     let client = c.client(&[slot], 8_000, 4_000, false);
     let mut range = client.range(KeyRange::all()).serializable();

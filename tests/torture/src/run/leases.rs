@@ -1,13 +1,14 @@
-//! The leases that clients left behind: a cluster that has some changes by itself.
+//! Revokes the leases that clients left behind, whose expiry would change the store during the
+//! checks.
 
 use std::time::{Duration, Instant};
 
 use crate::endpoints::Endpoints;
 
 const END_MAX: Duration = Duration::from_secs(45);
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Ends every lease.
+/// Revokes every lease.
 pub async fn end_all(c: &Endpoints) -> Result<(), String> {
     let client = c.client_of_all(5_000, 700, false);
     let begun = Instant::now();
@@ -16,11 +17,11 @@ pub async fn end_all(c: &Endpoints) -> Result<(), String> {
             Ok(left) if left.is_empty() => return Ok(()),
             Ok(left) => {
                 for id in left {
-                    // It may end by itself just now; the next look tells.
+                    // It may have just expired. The next listing shows whether it is gone.
                     let _ = client.leases().revoke(id).await;
                 }
             }
-            Err(_) => tokio::time::sleep(ASK_AGAIN).await,
+            Err(_) => tokio::time::sleep(RETRY_AFTER).await,
         }
     }
     Err(format!("there are leases still, {END_MAX:?} after their clients ended"))

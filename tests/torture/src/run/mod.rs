@@ -1,8 +1,8 @@
-//! One run: nodes start, clients work, a nemesis strikes, all is healed, and what happened is
-//! read back and checked.
+//! One run: starts the nodes and clients, runs a nemesis, heals all faults, and then reads the
+//! history back and checks it.
 
 pub mod compare;
-pub mod first;
+pub mod initial_data;
 pub mod leases;
 pub mod read_back;
 mod rollback;
@@ -25,41 +25,41 @@ use crate::mutate;
 use crate::nemesis::Nemesis;
 use crate::replicated_clock;
 use crate::workload::{self, Worker};
-use crate::world::{Shared, World};
+use crate::world::{SharedWorld, World};
 
 pub use settle::settle;
 
-/// After the faults clients go on for so long.
+/// How long the clients continue after the faults have healed.
 const AFTER_MS: u64 = 2_500;
-/// A client that is told to end has this long.
+/// How long the clients may take to stop.
 const CLIENT_END_MAX: Duration = Duration::from_secs(20);
 
-/// A directory for a run of its own.
+/// Returns a unique directory for a run.
 pub fn root() -> PathBuf {
     static RUNS: AtomicU32 = AtomicU32::new(0);
     let (process, run) = (std::process::id(), RUNS.fetch_add(1, Ordering::Relaxed));
     std::env::temp_dir().join(format!("chainfire-torture-{process}-{run}"))
 }
 
-/// What a run found.
+/// The findings of a run.
 pub struct Verdict {
     pub report: Report,
     /// Nodes that differ from each other.
     pub differences: Vec<String>,
-    /// What no order of operations could explain.
+    /// Observations that no order of operations could explain.
     pub broken: Vec<String>,
-    /// What no fault explains: ends, hangs, refusals.
+    /// Exits, hangs and errors that no injected fault explains.
     pub surprises: Vec<String>,
     pub panics: Vec<String>,
 }
 
 impl Verdict {
-    /// Whether no promise to a client was broken.
+    /// Returns whether no safety guarantee was violated.
     pub fn safe(&self) -> bool {
         self.report.total() == 0 && self.differences.is_empty() && self.broken.is_empty()
     }
 
-    /// Whether nothing at all was found.
+    /// Returns whether there are no findings of any kind.
     pub fn good(&self) -> bool {
         self.safe()
             && self.surprises.is_empty()
@@ -68,10 +68,10 @@ impl Verdict {
     }
 }
 
-/// What the summary tells beside the verdict.
+/// The timings that the summary prints.
 struct Times {
     first_write: Duration,
-    /// When all was healed, in nanoseconds since the run began.
+    /// When all faults were healed, in nanoseconds since the run began.
     healed_at: u64,
     client_end: Duration,
     settled: Option<Duration>,
@@ -92,22 +92,22 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
         c.start(slot);
     }
     let begun = Instant::now();
-    first::write(&c.endpoints(), c.initial_members, nemesis.preloads, seed).await?;
+    initial_data::write(&c.endpoints(), c.initial_members, nemesis.preloads, seed).await?;
     let first_write = begun.elapsed();
     c.admin = Some(c.client_of_all(800, 400, false));
     let watchers = workload::Watchers::start(&c.endpoints());
-    let tasks = workload::hire(arguments, &c).into_iter().map(Worker::start).collect();
+    let tasks = workload::create_workers(arguments, &c).into_iter().map(Worker::start).collect();
     let watch = machines.own_clocks.then(|| replicated_clock::watch(&c));
-    c.rest(1_000).await;
+    c.wait(1_000).await;
     let until = Instant::now() + Duration::from_secs(arguments.seconds);
     nemesis.run(&mut c, seed, until).await;
     if arguments.disk_fault == Some(DiskFault::Rollback) {
         rollback::strike(&mut c).await;
     }
-    c.say("the end: all is healed");
+    c.log_event("the end: all is healed");
     let healed_at = world.now();
     c.heal();
-    c.rest(AFTER_MS).await;
+    c.wait(AFTER_MS).await;
     world.stop.store(true, Ordering::SeqCst);
     let client_end = end_clients(&mut c, tasks).await;
     if let Some(watch) = watch {
@@ -118,7 +118,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     let ended = loop {
         tokio::select! {
             ended = &mut ending => break ended,
-            () = c.rest(1_000) => {}
+            () = c.wait(1_000) => {}
         }
     };
     if let Err(error) = ended {
@@ -132,8 +132,8 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     let begun = Instant::now();
     let replay = read_back(&mut c, &world, &history).await;
     let read_back = begun.elapsed();
-    let told = watchers.end(replay.last).await;
-    for reason in told.iter().filter_map(|told| told.ended.as_ref()) {
+    let received = watchers.end(replay.last).await;
+    for reason in received.iter().filter_map(|received| received.ended.as_ref()) {
         c.surprise(format!("a watch has ended: {reason}"));
     }
     let revisions = if nemesis.preloads { 3 } else { 20 };
@@ -141,7 +141,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     let differences = compare::nodes(&c.endpoints(), &c.live(), replay.last, revisions).await;
     let begun = Instant::now();
     let mut report = check(&world.names, &history, &leases, &replay);
-    check_watches(&world.names, &replay, &told, &mut report);
+    check_watches(&world.names, &replay, &received, &mut report);
     let check = begun.elapsed();
     let verdict = Verdict {
         report,
@@ -159,7 +159,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     Ok(verdict)
 }
 
-/// Waits for the clients' ends; how long it took.
+/// Waits for the clients to stop, and returns how long that took.
 async fn end_clients(c: &mut Cluster, tasks: Vec<JoinHandle<()>>) -> Duration {
     let begun = Instant::now();
     let mut hanging = 0;
@@ -173,8 +173,9 @@ async fn end_clients(c: &mut Cluster, tasks: Vec<JoinHandle<()>>) -> Duration {
     begun.elapsed()
 }
 
-/// What the cluster says happened; what was seen when it cannot say.
-async fn read_back(c: &mut Cluster, world: &Shared, history: &[Op]) -> Replay {
+/// Reads the history from the cluster. If that is impossible, reconstructs it from the clients'
+/// observations.
+async fn read_back(c: &mut Cluster, world: &SharedWorld, history: &[Op]) -> Replay {
     if world.no_history_reads {
         return Replay::from_seen(history);
     }
@@ -188,14 +189,14 @@ async fn read_back(c: &mut Cluster, world: &Shared, history: &[Op]) -> Replay {
     }
 }
 
-/// Ends the nodes; keeps logs and data where something was found.
+/// Stops the nodes. Keeps their logs and data if there are findings.
 fn close(arguments: &Arguments, mut c: Cluster, history: &[Op], verdict: &Verdict) {
     c.stop_all();
-    // What a planted fault does is no finding.
+    // The effects of a planted bug are expected.
     let found = !verdict.good() && arguments.planted.is_none();
     if !found && !arguments.keep {
         c.unmount_all();
-        // Leftovers in a temporary directory are no finding.
+        // A failure to clean up the temporary directory is not a finding.
         let _ = fs::remove_dir_all(&c.root);
         return;
     }

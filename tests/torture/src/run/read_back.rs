@@ -1,4 +1,4 @@
-//! Reads back every revision that was made.
+//! Reads every revision back from the cluster.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,27 +10,28 @@ use chainfire::types::{KeyRange, KeyValue};
 use super::silent_deletes;
 use crate::check::Replay;
 use crate::history::{Key, Op, Outcome, Seen};
-use crate::world::{Shared, World};
+use crate::world::{SharedWorld, World};
 
 const READERS: usize = 12;
-/// Every so many revisions are read as a whole, also when what was claimed of them is there.
-const WHOLE_EVERY: u64 = 50;
-/// Revisions without effect that are named.
-const NAMED_MAX: usize = 10;
+/// Every revision that is a multiple of this is scanned in full, even if an acknowledged write
+/// explains it.
+const FULL_SCAN_EVERY: u64 = 50;
+/// The number of unexplained revisions that a finding lists.
+const LISTED_MAX: usize = 10;
 
 pub(super) type Change = (Key, u64, Option<Seen>);
 
-/// What is claimed of revisions, and where to look.
+/// The state that the reader tasks share.
 struct Search {
-    world: Shared,
+    world: SharedWorld,
     client: Client,
-    /// By revision: keys that were put (or deleted).
+    /// For each revision, the keys that an acknowledged write put (true) or deleted (false).
     claimed: HashMap<u64, Vec<(Key, bool)>>,
     next: AtomicU64,
     last: u64,
 }
 
-pub async fn all(world: &Shared, client: &Client, history: &[Op]) -> Result<Replay, String> {
+pub async fn all(world: &SharedWorld, client: &Client, history: &[Op]) -> Result<Replay, String> {
     let now = client.range(KeyRange::all()).count_only().await.map_err(|e| e.to_string())?;
     let last = now.revision;
     let mut claimed: HashMap<u64, Vec<(Key, bool)>> = HashMap::new();
@@ -43,7 +44,7 @@ pub async fn all(world: &Shared, client: &Client, history: &[Op]) -> Result<Repl
         world: Arc::clone(world),
         client: client.clone(),
         claimed,
-        // Revision 1 is the empty store's.
+        // Revision 1 is the empty store.
         next: AtomicU64::new(2),
         last,
     });
@@ -59,7 +60,7 @@ pub async fn all(world: &Shared, client: &Client, history: &[Op]) -> Result<Repl
     replay.add_all(deleted);
     let missing = missing(&replay);
     if !missing.is_empty() {
-        let named = &missing[..missing.len().min(NAMED_MAX)];
+        let named = &missing[..missing.len().min(LISTED_MAX)];
         let count = missing.len();
         world.report_broken(format!(
             "{count} revisions changed nothing that can be seen: {named:?}"
@@ -75,7 +76,7 @@ fn missing(replay: &Replay) -> Vec<u64> {
     (2..=replay.last).filter(|revision| !revisions.contains(revision)).collect()
 }
 
-/// A key as it was at a revision.
+/// Reads a key at a revision.
 pub(super) async fn get(
     world: &World,
     client: &Client,
@@ -105,14 +106,15 @@ impl Search {
             }
             let mut changes = vec![];
             let explained = self.claimed(revision, &mut changes).await?;
-            if !explained || revision.is_multiple_of(WHOLE_EVERY) {
-                self.whole(revision, &mut changes).await?;
+            if !explained || revision.is_multiple_of(FULL_SCAN_EVERY) {
+                self.scan(revision, &mut changes).await?;
             }
             found.extend(changes);
         }
     }
 
-    /// The keys that an acknowledged operation says it changed; whether they are as it says.
+    /// Reads the keys that an acknowledged write changed at `revision`, and returns whether they
+    /// all match.
     async fn claimed(&self, revision: u64, changes: &mut Vec<Change>) -> Result<bool, String> {
         let Some(keys) = self.claimed.get(&revision) else { return Ok(false) };
         let mut explained = true;
@@ -128,8 +130,8 @@ impl Search {
         Ok(explained)
     }
 
-    /// Whatever has this mod revision.
-    async fn whole(&self, revision: u64, changes: &mut Vec<Change>) -> Result<(), String> {
+    /// Reads every key whose mod revision is `revision`.
+    async fn scan(&self, revision: u64, changes: &mut Vec<Change>) -> Result<(), String> {
         let request = self.client.range(KeyRange::all()).revision(revision);
         let request = request.min_mod_revision(revision).max_mod_revision(revision).skip_count();
         let response = request.await.map_err(|error| format!("at {revision}: {error}"))?;

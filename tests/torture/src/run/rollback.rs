@@ -1,4 +1,4 @@
-//! The planted loss: a majority's disks go back to what they were a moment ago.
+//! A planted data loss: the disks of a majority are rolled back by a few seconds.
 
 use crate::cluster::Cluster;
 use crate::system::shell;
@@ -14,7 +14,7 @@ pub async fn strike(c: &mut Cluster) {
     for slot in 0..3 {
         c.start(slot);
     }
-    c.rest(4_000).await;
+    c.wait(4_000).await;
     for slot in 0..3 {
         c.kill(slot);
     }
@@ -22,12 +22,12 @@ pub async fn strike(c: &mut Cluster) {
         let dir = c.slots[slot].dir.display();
         shell(&format!("rm -rf {dir} && mv {dir}.old {dir}")).expect("put back");
     }
-    // The third, which has it all, is away until the two have gone on without it.
+    // The third node has all the data. It stays down until the other two have continued without it.
     c.slots[2].wanted = false;
     for slot in 0..2 {
         c.start(slot);
     }
-    c.rest(4_000).await;
+    c.wait(4_000).await;
     c.start(2);
-    c.rest(3_000).await;
+    c.wait(3_000).await;
 }

@@ -1,4 +1,4 @@
-//! Quiet: every node that lives answers and has applied the same.
+//! Waits until every running node responds and has applied the same entries.
 
 use std::time::{Duration, Instant};
 
@@ -6,11 +6,11 @@ use crate::cluster::Cluster;
 
 const SETTLE_MAX: Duration = Duration::from_secs(45);
 
-/// Waits for it; how long it took. Nodes that do not come to agree are a surprise.
+/// Returns how long the nodes took to converge. Records a surprise if they do not.
 pub async fn settle(c: &mut Cluster) -> Option<Duration> {
     let begun = Instant::now();
     while begun.elapsed() < SETTLE_MAX {
-        c.look();
+        c.supervise();
         let statuses = c.statuses().await;
         let live = c.live();
         if statuses.len() == live.len() && !live.is_empty() {

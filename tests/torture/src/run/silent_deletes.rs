@@ -1,7 +1,8 @@
-//! Deletes that nobody was told of: of keys that went with their lease, and those of unknown outcome.
+//! Finds the deletes that no client saw acknowledged: those of expired leases, and those with an
+//! unknown outcome.
 //!
-//! A revision at which nothing was put deleted something. Which key that was is found by looking
-//! whether it was there before and after.
+//! A revision without a put must have deleted a key. Reading the candidates before and after that
+//! revision shows which.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,15 +14,15 @@ use super::read_back::{Change, get};
 use crate::check::Replay;
 use crate::history::{Key, Seen};
 use crate::workload::{LEASED, LOCKED};
-use crate::world::Shared;
+use crate::world::SharedWorld;
 
-/// Keys that are looked for at the same time.
+/// The number of keys that are searched concurrently.
 const READERS: usize = 12;
 
-/// What was deleted at `revisions`, which are in order. `deletes` are keys that a delete of unknown
-/// outcome may have taken away.
+/// Returns the deletes at `revisions`, which must be sorted. `deletes` are the keys that a delete
+/// with an unknown outcome may have removed.
 pub async fn find(
-    world: &Shared,
+    world: &SharedWorld,
     client: &Client,
     replay: &Replay,
     revisions: Vec<u64>,
@@ -58,9 +59,10 @@ pub async fn find(
     Ok(found)
 }
 
-/// The first of `revisions` at which a key is gone that was put at `put`, and never again.
+/// Returns the delete of a key that was last put at revision `put`, by binary search in
+/// `revisions`.
 async fn end(
-    world: Shared,
+    world: SharedWorld,
     client: Client,
     key: Key,
     put: u64,

@@ -1,4 +1,4 @@
-//! What a run prints.
+//! Prints the summary of a run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -13,12 +13,12 @@ const TEXTS_MAX: usize = 3;
 const OTHERS_MAX: usize = 12;
 const REASONS_MAX: usize = 5;
 
-/// What the acknowledged writes say of outages.
+/// Outage statistics, derived from the acknowledged writes.
 struct Outages {
     /// From each fault to the first write called after it and acknowledged, in milliseconds.
     recoveries: Vec<u64>,
     longest_gap_ms: u64,
-    /// When it began, in the time of `--trace`.
+    /// When the longest gap began, on the clock that `--trace` prints.
     longest_gap_from: Duration,
     after_heal_ms: Option<u64>,
 }
@@ -29,7 +29,7 @@ impl Outages {
             history.iter().filter(|op| op.kind == Kind::Write && op.outcome == Outcome::Ok);
         let mut calls: Vec<(u64, u64)> = acknowledged.map(|op| (op.call, op.ret)).collect();
         calls.sort_unstable();
-        // The earliest return of those called at or after each.
+        // For each write, the earliest return among it and the writes called later.
         let mut earliest = vec![u64::MAX; calls.len() + 1];
         for i in (0..calls.len()).rev() {
             earliest[i] = earliest[i + 1].min(calls[i].1);
@@ -89,7 +89,7 @@ pub fn print(
         times.first_write, times.client_end, times.settled, times.read_back, times.check
     );
     print_endings(c);
-    print_distances(a, c, history);
+    print_measurements(a, c, history);
     if let Some(network) = &c.network {
         let packets = network.packets.load(std::sync::atomic::Ordering::Relaxed);
         let dropped = network.dropped.load(std::sync::atomic::Ordering::Relaxed);
@@ -128,7 +128,7 @@ fn print_operations(history: &[Op]) {
     }
 }
 
-/// How processes and requests ended, counted without their times.
+/// Prints how often each outcome of a process or request occurred, ignoring durations.
 fn print_endings(c: &Cluster) {
     let mut endings: BTreeMap<String, u32> = BTreeMap::new();
     let mut ms: Vec<u64> = vec![];
@@ -151,8 +151,8 @@ fn print_endings(c: &Cluster) {
     );
 }
 
-/// The tables of those that measure.
-fn print_distances(a: &Arguments, c: &Cluster, history: &[Op]) {
+/// Prints the tables of the measuring nemeses.
+fn print_measurements(a: &Arguments, c: &Cluster, history: &[Op]) {
     if matches!(a.command.as_str(), "blackout" | "cutoff") {
         println!("    {:?}", c.endings);
     }
@@ -183,7 +183,7 @@ fn print_verdict(verdict: &Verdict) {
     println!(
         "  leases that ended by themselves {}, at most {} ms after their time; writes refused by the \
          guard of a lost lock {}",
-        report.leases_ended, report.lease_latest_ms, report.stale_writes_refused
+        report.leases_ended, report.lease_overrun_max_ms, report.stale_writes_refused
     );
     let word = match (verdict.safe(), verdict.good()) {
         (false, _) => "VIOLATION",

@@ -1,4 +1,4 @@
-//! Accounts between which money moves: the total stays.
+//! The bank workload: transfers between accounts, whose total must stay constant.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl Worker {
         let of = |i: usize| seen.iter().find(|(key, _)| *key == keys[i]).and_then(|(_, s)| *s);
         let (Some(a), Some(b)) = (of(from), of(to)) else { return };
         let names = &self.world.names;
-        // What is no number is reported as such by whoever reads it.
+        // A balance that is not a number is reported where it is read.
         let balance = |value| names.payload(value).parse::<i64>().unwrap_or(i64::MIN / 4);
         let puts = [
             (keys[from], (balance(a.value) - amount).to_string()),
@@ -58,7 +58,7 @@ impl Worker {
         self.compare_and_swap(&compares, &puts, keys).await;
     }
 
-    /// The planted fault: a sum put together from two reads.
+    /// A planted bug: records two separate reads as one consistent read.
     async fn split_read(&mut self, keys: &[Key]) {
         let half = keys.len() / 2;
         let first = KeyRange::between("b/", "b/4");

@@ -1,22 +1,22 @@
-//! Holders of leases. Each attaches a key to a lease of its own, keeps that alive for a while, and
-//! stops; some are late with a renewal, as somebody who was frozen.
+//! The lease workload. Each client attaches a key to its own lease, keeps the lease alive for a
+//! while, and stops. Some renewals are late, as if the client had been frozen.
 
 use std::time::{Duration, Instant};
 
 use super::Worker;
 use crate::history::{Key, Kind, Lease, Renewal, Renewed};
 
-/// Times to live, in seconds, from the shortest that is granted.
+/// The range of TTLs, in seconds. The minimum is the shortest TTL that the cluster grants.
 const TTL_MIN: u64 = 2;
 const TTL_MAX: u64 = 4;
-/// Renewals of one lease, at most.
+/// The limit on the renewals of one lease.
 const RENEWALS_MAX: u64 = 4;
-/// Keys that are attached to leases begin so. Each is written once.
+/// The prefix of the keys that are attached to leases. Each is written once.
 pub const LEASED: &str = "h/";
 
 const SECOND: u64 = 1_000_000_000;
-/// How often a wait looks whether the run is over.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How often a pause checks whether the run has stopped.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Worker {
     pub(super) async fn lease(&mut self) {
@@ -26,20 +26,22 @@ impl Worker {
         let lease = if self.rng.chance(30) {
             self.hold(key, ttl).await
         } else {
-            self.renew_by_hand(key, ttl).await
+            self.renew_manually(key, ttl).await
         };
         self.world.leases.lock().unwrap().all.extend(lease);
     }
 
-    /// Renews a lease some times and then no more. None when it was not surely granted.
-    async fn renew_by_hand(&mut self, key: Key, ttl: u64) -> Option<Lease> {
+    /// Grants a lease, renews it a few times, and then stops. Returns `None` unless the grant was
+    /// acknowledged.
+    async fn renew_manually(&mut self, key: Key, ttl: u64) -> Option<Lease> {
         let call = self.world.now();
         let leases = self.client.leases();
         let granted = leases.grant(Duration::from_secs(ttl)).timeout(self.timeout).await.ok()?;
         let mut lease = Lease::granted(key, granted.ttl_seconds * SECOND, call, self.world.now());
         self.attach(key, granted.id).await;
         for _ in 0..self.rng.below(RENEWALS_MAX) {
-            // Mostly just in time: what ends a little early is missed then.
+            // Most renewals come shortly before the deadline, which exposes a slightly early
+            // expiry.
             let is_late = self.rng.chance(15);
             let percent =
                 if is_late { self.rng.between(90, 250) } else { self.rng.between(50, 90) };
@@ -51,7 +53,7 @@ impl Worker {
             let renewed = leases.keep_alive([granted.id]).timeout(self.timeout).await;
             let outcome = match renewed.as_deref() {
                 Ok([0]) => Renewed::Gone,
-                Ok(_) => Renewed::Lives,
+                Ok(_) => Renewed::Extended,
                 Err(_) => Renewed::Unknown,
             };
             lease.renewals.push(Renewal { call, ret: self.world.now(), outcome });
@@ -61,13 +63,13 @@ impl Worker {
         }
         if self.rng.chance(15) {
             lease.revoked = self.world.now();
-            // One that cannot be revoked ends by itself.
+            // If the revocation fails, the lease expires.
             let _ = leases.revoke(granted.id).timeout(self.timeout).await;
         }
         Some(lease)
     }
 
-    /// Has the client library keep a lease alive for a while.
+    /// Lets the client library keep a lease alive for a while.
     async fn hold(&mut self, key: Key, ttl: u64) -> Option<Lease> {
         let call = self.world.now();
         let hold = self.client.leases().hold(Duration::from_secs(ttl));
@@ -89,13 +91,13 @@ impl Worker {
         lease.held_until = Some(now);
         if !is_lost {
             lease.revoked = now;
-            // As above.
+            // If the release fails, the lease expires.
             let _ = held.release().await;
         }
         Some(lease)
     }
 
-    /// Puts a key that goes with a lease.
+    /// Puts a key that is attached to a lease.
     async fn attach(&mut self, key: Key, lease: i64) {
         let (value, text) = self.world.names.new_value("");
         let mut op = self.op(Kind::Write);
@@ -108,11 +110,11 @@ impl Worker {
         self.finish(op, &result);
     }
 
-    /// Waits, but not beyond the run's end.
+    /// Sleeps for `ms` milliseconds, or until the run stops.
     pub(super) async fn pause(&self, ms: u64) {
         let until = Instant::now() + Duration::from_millis(ms);
         while !self.world.stopped() && Instant::now() < until {
-            tokio::time::sleep(LOOK_EVERY.min(until - Instant::now())).await;
+            tokio::time::sleep(POLL_INTERVAL.min(until - Instant::now())).await;
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Workers that take turns at locks and write what a lock protects. Some are frozen while they hold
-//! it, for longer than it lives without them, and then go on as if nothing had been.
+//! The lock workload. Clients take turns at locks and write the keys that the locks protect. Some
+//! are frozen for longer than the TTL while they hold a lock, and then continue as if they still
+//! held it.
 
 use std::future::IntoFuture;
 use std::thread;
@@ -13,17 +14,17 @@ use crate::arguments::ClientFault;
 use crate::history::{Key, Kind, Outcome};
 
 const LOCKS: u64 = 2;
-/// The shortest that is granted.
+/// The shortest TTL that the cluster grants.
 const TTL: Duration = Duration::from_secs(2);
-/// How long one waits for its turn.
+/// How long a client waits for a lock.
 const WAIT_MS: u64 = 15_000;
-/// Names of locks begin so; the keys of those who hold one or wait for it are below its name.
+/// The prefix of lock names. The keys of a lock's holder and waiters are below its name.
 pub const LOCKED: &str = "k/";
-/// What a lock protects; its payload is the token of whoever wrote it.
+/// The prefix of the keys that locks protect. The payload is the writer's fencing token.
 pub const GUARDED: &str = "g/";
 
-/// How often somebody who is frozen looks whether the run is over.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How often a frozen client checks whether the run has stopped.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Worker {
     pub(super) async fn lock(&mut self) {
@@ -42,20 +43,20 @@ impl Worker {
                 break;
             }
             if !self.write_guarded(&lock, register).await {
-                self.hear_of_loss(&lock).await;
+                self.expect_loss_notification(&lock).await;
                 break;
             }
         }
-        // One that cannot be given back ends by itself.
+        // If the release fails, the lock expires.
         let _ = lock.release().await;
     }
 
-    /// Waits for a lock. Its key has a value, as that of a candidate in an election.
+    /// Acquires a lock. It uses an election, so that the lock's key has a value.
     async fn take(&mut self, number: u64) -> Option<Lock> {
         let name = format!("{LOCKED}{number}");
         let (value, text) = self.world.names.new_value("");
         let mut op = self.op(Kind::Write);
-        // Which key it is is known once the lock is taken.
+        // The key is a placeholder until the lock is acquired.
         op.puts.push((self.world.names.key(&name), value));
         let take =
             self.client.election(name).campaign(text).ttl(TTL).wait(Duration::from_millis(WAIT_MS));
@@ -63,7 +64,7 @@ impl Worker {
             taken = take.into_future() => taken,
             () = self.pause(2 * WAIT_MS) => Err(Error::Unknown { reason: "dropped".into() }),
         };
-        // Whoever did not get it may have stood in the row.
+        // A client that did not get the lock may still have created a waiter's key.
         let taken = taken.map_err(|error| Error::Unknown { reason: error.to_string() });
         if let Ok(lock) = &taken {
             op.puts[0].0 = self.world.names.key(&String::from_utf8_lossy(lock.key()));
@@ -73,7 +74,7 @@ impl Worker {
         taken.ok()
     }
 
-    /// Writes what the lock protects; returns false when the lock turns out to be lost.
+    /// Writes the protected key. Returns false if the lock turns out to be lost.
     async fn write_guarded(&mut self, lock: &Lock, register: Key) -> bool {
         let key = self.world.names.key(&String::from_utf8_lossy(lock.key()));
         let is_unguarded = self.world.client_fault == Some(ClientFault::Unguarded);
@@ -84,15 +85,15 @@ impl Worker {
         written.held || written.outcome != Outcome::Ok
     }
 
-    /// Whoever lost a lock hears of it within a time to live.
-    async fn hear_of_loss(&self, lock: &Lock) {
+    /// Checks that the client is notified of a lost lock within one TTL.
+    async fn expect_loss_notification(&self, lock: &Lock) {
         if timeout(TTL, lock.lost()).await.is_err() {
             let text = format!("the holder of token {} was not told of its loss", lock.token());
             self.world.report_broken(text);
         }
     }
 
-    /// Stops this worker, and whatever its client does in the background, as a process that is frozen.
+    /// Blocks this worker and its client's background tasks, as if its process were frozen.
     async fn freeze(&self, ms: u64) {
         if let Some(pause_machine) = self.world.pause_machine.get() {
             pause_machine(Duration::from_millis(ms));
@@ -100,7 +101,7 @@ impl Worker {
         }
         let until = Instant::now() + Duration::from_millis(ms);
         while !self.world.stopped() && Instant::now() < until {
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The clients: what they do, through the real client library, and what they note of it.
+//! The workloads. They use the real client library and record every operation.
 
 mod bank;
-mod crew;
 mod lease;
 mod lock;
 mod register;
 mod requests;
+mod roster;
 mod set;
 mod skew;
 mod watcher;
@@ -19,40 +19,40 @@ use tokio::task::JoinHandle;
 
 use crate::history::{Op, Workload};
 use crate::random::Rng;
-use crate::world::Shared;
+use crate::world::SharedWorld;
 
 pub use bank::{ACCOUNTS, ACCOUNTS_TOTAL};
-pub use crew::hire;
 pub use lease::LEASED;
 pub use lock::{GUARDED, LOCKED};
-pub use watcher::{Told, Watchers};
+pub use roster::create_workers;
+pub use watcher::{WatchLog, Watchers};
 
-/// Keys of registers and lists are new every so often: searches and values stay small.
+/// Registers and lists move to new keys at this interval, which keeps searches and values small.
 const EPOCH_MS: u64 = 4_000;
 
-/// One client and what it noted.
+/// One client and the operations that it has recorded.
 pub struct Worker {
-    pub world: Shared,
+    pub world: SharedWorld,
     pub client: Client,
     pub id: u32,
     pub pin: Option<usize>,
     pub workload: Workload,
     pub rng: Rng,
     pub timeout: Duration,
-    /// Between two requests, on average.
+    /// The mean pause between two requests.
     pub think_us: u64,
     /// Clients pinned to each slot, for planted stale reads.
     pub others: Vec<Client>,
     pub log: Vec<Op>,
     pub next_element: u64,
-    /// Makes a client of its own, and so a session, for every blind put.
+    /// Creates a new client, and thus a new session, for every unconditional put.
     pub fresh: Option<Arc<dyn Fn() -> Client + Send + Sync>>,
-    /// Drops requests under way.
+    /// Whether it cancels puts that are in flight.
     pub cancels: bool,
 }
 
 impl Worker {
-    /// Starts it. Whoever takes locks has a thread for itself, so that all of it can be frozen.
+    /// Starts the worker. A lock worker gets its own thread, so that it can be frozen completely.
     pub fn start(self) -> JoinHandle<()> {
         if self.workload != Workload::Lock {
             return tokio::spawn(self.run());
@@ -63,7 +63,7 @@ impl Worker {
         })
     }
 
-    /// Works until the run stops, and then adds what it noted to the history.
+    /// Works until the run stops, and then adds its operations to the history.
     pub async fn run(mut self) {
         // Spread the starts.
         let first = self.rng.below(200);

@@ -1,4 +1,5 @@
-//! Registers: put, read, delete, compare-and-swap. Also large values of long ago.
+//! The register workload: put, read, delete and compare-and-swap. It also uses the preloaded
+//! values.
 
 use std::sync::atomic::Ordering;
 
@@ -50,7 +51,7 @@ impl Worker {
         }
     }
 
-    /// Large values of long ago: read, also as they were, overwritten and deleted.
+    /// Reads a preloaded key, now or at an earlier revision, or overwrites or deletes it.
     async fn old_value(&mut self, preloaded: u64) {
         let name = format!("p/{:06}", self.rng.below(preloaded));
         let key = self.world.names.key(&name);

@@ -1,4 +1,4 @@
-//! Requests and what is noted of each: every attempt of a client to read or change something.
+//! Sends requests and records each one as an operation of the history.
 
 use std::future::IntoFuture;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use super::Worker;
 use crate::arguments::ClientFault;
 use crate::history::{Key, Kind, NO_PROCESS, Observation, Op, Outcome, Seen};
 
-/// The shortest time that a read is given.
+/// The minimum timeout of a read.
 const READ_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 
 /// How a compare-and-swap ended.
@@ -57,12 +57,13 @@ impl Worker {
         all
     }
 
-    /// Notes an operation's end.
+    /// Records the result of an operation.
     pub(super) fn finish<T>(&mut self, mut op: Op, result: &Result<T, Error>) -> Outcome {
         let now = self.world.now();
         op.outcome = match result {
             Ok(_) => Outcome::Ok,
-            // Applied, and what it returned is lost: less is noted than could be, and nothing wrong.
+            // `Applied` has lost its response. Recording it as unknown is imprecise, but never
+            // wrong.
             Err(Error::Unknown { .. } | Error::Applied { .. }) => Outcome::Unknown,
             Err(Error::Failed(failed)) => {
                 op.note = Some(failed.to_string());
@@ -75,7 +76,7 @@ impl Worker {
         if op.outcome == Outcome::Ok && op.kind != Kind::Historic {
             self.world.last_revision.fetch_max(op.revision, Ordering::Relaxed);
         }
-        // The process behind a pin may have changed meanwhile: then this says nothing of order.
+        // If the pinned node restarted meanwhile, it is unknown which process responded.
         if self.world.process(self.pin) != op.process {
             op.process = NO_PROCESS;
         }
@@ -84,7 +85,7 @@ impl Worker {
         outcome
     }
 
-    /// Reads a range at a revision (0 = now); returns what was seen.
+    /// Reads a range at revision `at`, or at the current revision if that is 0.
     pub async fn read(
         &mut self,
         range: KeyRange,
@@ -144,7 +145,7 @@ impl Worker {
         self.finish(op, &result);
     }
 
-    /// Puts; with `previous` it asks what was there.
+    /// Puts a new value. With `previous`, it also requests the previous pair.
     pub async fn put(&mut self, key: Key, payload: &str, previous: bool) -> Outcome {
         let (value, text) = self.world.names.new_value(payload);
         let mut op = self.op(Kind::Write);
@@ -155,10 +156,10 @@ impl Worker {
             request = request.prev_kv();
         }
         let result = if self.cancels {
-            let patience = Duration::from_micros(self.rng.between(100, 9_000));
+            let time_limit = Duration::from_micros(self.rng.between(100, 9_000));
             let dropped = || Err(Error::Unknown { reason: "dropped".into() });
             let request = request.into_future();
-            tokio::time::timeout(patience, request).await.unwrap_or_else(|_| dropped())
+            tokio::time::timeout(time_limit, request).await.unwrap_or_else(|_| dropped())
         } else {
             request.await
         };
@@ -193,7 +194,7 @@ impl Worker {
         self.finish(op, &result)
     }
 
-    /// Puts if every key's mod revision is as given; reads `reads` before the puts, or instead.
+    /// Applies `puts` if every key has the given mod revision. Either branch first reads `reads`.
     pub async fn compare_and_swap(
         &mut self,
         compares: &[(Key, u64)],
@@ -207,7 +208,8 @@ impl Worker {
         self.write_if(conditions.collect(), compares, puts, reads).await
     }
 
-    /// The same with conditions of another kind, which hold exactly when `compares` do.
+    /// Like [`Self::compare_and_swap`], but sends `conditions`, which must be equivalent to
+    /// `compares`.
     pub async fn write_if(
         &mut self,
         conditions: Vec<Compare>,

@@ -1,5 +1,6 @@
-//! Unique elements appended to lists by compare-and-swap, again after an unknown outcome when a
-//! read does not show them; and blind puts to counters, whose version is the number of puts.
+//! The set workload. It appends unique elements to lists by compare-and-swap, and retries after an
+//! unknown outcome if a read does not show the element. It also puts counters unconditionally,
+//! whose version must equal the number of puts.
 
 use chainfire::types::KeyRange;
 

@@ -1,4 +1,5 @@
-//! Two keys of which at most one may ever be set; those who set one look at both.
+//! The write skew workload. At most one key of a pair may ever be set, and each writer compares
+//! both.
 
 use chainfire::types::KeyRange;
 

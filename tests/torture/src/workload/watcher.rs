@@ -1,4 +1,4 @@
-//! Clients that only watch: every change of every key, from the first faults to the end.
+//! Clients that watch every key for the whole run.
 
 use std::time::Duration;
 
@@ -10,24 +10,24 @@ use tokio::task::JoinHandle;
 
 use crate::endpoints::Endpoints;
 use crate::history::{Key, Seen};
-use crate::world::Shared;
+use crate::world::SharedWorld;
 
-/// How many there are.
+/// The number of watchers.
 const WATCHERS: usize = 3;
-/// How long a watcher may take to be told of the last revision, once all is healed.
+/// How long a watcher may take to reach the last revision after all faults have healed.
 const END_MAX: Duration = Duration::from_secs(60);
-/// How often it asks how far the store is meanwhile.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How often it requests a progress notification during that time.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What one watcher was told.
+/// The events that one watcher received.
 #[derive(Clone, Debug, Default)]
-pub struct Told {
-    /// In the order in which it was told: revision, key, and what the key was from there on.
+pub struct WatchLog {
+    /// The revision, key and new state of each event, in the order of delivery.
     pub events: Vec<(u64, Key, Option<Seen>)>,
-    /// Revisions that were compacted before it got them, and those before it began: the first and the
-    /// last of each stretch.
+    /// The inclusive ranges of revisions that the watcher could not receive, because they were
+    /// compacted or precede its start.
     pub gaps: Vec<(u64, u64)>,
-    /// Up to where it was told everything.
+    /// The revision up to which it has received every event.
     pub reached: u64,
     /// Why it ended early.
     pub ended: Option<String>,
@@ -35,8 +35,8 @@ pub struct Told {
 
 /// The watchers of a run.
 pub struct Watchers {
-    tasks: Vec<JoinHandle<Told>>,
-    /// The last revision of all; 0 = not known yet.
+    tasks: Vec<JoinHandle<WatchLog>>,
+    /// The final revision of the run, or 0 while that is unknown.
     last: watch::Sender<u64>,
 }
 
@@ -50,47 +50,47 @@ impl Watchers {
         Self { tasks: (0..WATCHERS).map(follow).collect(), last }
     }
 
-    /// Waits until each was told of the last revision; what they were told.
-    pub async fn end(self, last: u64) -> Vec<Told> {
+    /// Waits until each watcher has reached revision `last`, and returns their events.
+    pub async fn end(self, last: u64) -> Vec<WatchLog> {
         self.last.send_replace(last);
         let mut all = vec![];
         for task in self.tasks {
-            all.push(task.await.unwrap_or_else(|error| Told {
+            all.push(task.await.unwrap_or_else(|error| WatchLog {
                 ended: Some(error.to_string()),
-                ..Told::default()
+                ..WatchLog::default()
             }));
         }
         all
     }
 }
 
-async fn follow(world: Shared, client: Client, until: watch::Receiver<u64>) -> Told {
-    let mut told = Told::default();
+async fn follow(world: SharedWorld, client: Client, until: watch::Receiver<u64>) -> WatchLog {
+    let mut received = WatchLog::default();
     loop {
         let begun = client.watch(KeyRange::all()).progress().await;
         match begun {
             Ok(watch) => {
-                told.gaps.push((told.reached + 1, watch.revision()));
-                told.reached = watch.revision();
-                let is_compacted = told.read(&world, watch, until.clone()).await;
+                received.gaps.push((received.reached + 1, watch.revision()));
+                received.reached = watch.revision();
+                let is_compacted = received.read(&world, watch, until.clone()).await;
                 if !is_compacted {
-                    return told;
+                    return received;
                 }
             }
             Err(error) if *until.borrow() > 0 => {
-                told.ended = Some(error.to_string());
-                return told;
+                received.ended = Some(error.to_string());
+                return received;
             }
             Err(_) => {}
         }
     }
 }
 
-impl Told {
-    /// Takes what a watch tells until the end; returns whether it ended because of a compaction.
+impl WatchLog {
+    /// Records events until the watch ends. Returns whether a compaction ended it.
     async fn read(
         &mut self,
-        world: &Shared,
+        world: &SharedWorld,
         mut watch: Watch,
         mut until: watch::Receiver<u64>,
     ) -> bool {
@@ -103,9 +103,9 @@ impl Told {
             let changes = tokio::select! {
                 changes = watch.next() => changes,
                 _ = until.changed(), if last == 0 => continue,
-                () = tokio::time::sleep(ASK_EVERY), if last > 0 => {
+                () = tokio::time::sleep(PROGRESS_INTERVAL), if last > 0 => {
                     watch.ask_progress();
-                    left = left.saturating_sub(ASK_EVERY);
+                    left = left.saturating_sub(PROGRESS_INTERVAL);
                     if left.is_zero() {
                         let reached = self.reached;
                         self.ended = Some(format!("it was told up to {reached}, not to {last}"));
@@ -129,7 +129,7 @@ impl Told {
     }
 }
 
-fn seen(world: &Shared, event: &WatchEvent) -> (u64, Key, Option<Seen>) {
+fn seen(world: &SharedWorld, event: &WatchEvent) -> (u64, Key, Option<Seen>) {
     let pair = &event.kv;
     let key = world.names.key(&String::from_utf8_lossy(&pair.key));
     let value = match world.names.parse(&pair.value) {

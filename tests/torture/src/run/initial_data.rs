@@ -1,4 +1,4 @@
-//! What is there before the clients begin.
+//! Writes the initial data before the clients start.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const START_MAX: Duration = Duration::from_secs(30);
 /// Large values: 80 MB that do not compress well.
 const PRELOADED_KEYS: u64 = 20_000;
 const PRELOADED_WORDS: u64 = 250;
-const KEYS_A_TRANSACTION: u64 = 100;
+const KEYS_PER_TRANSACTION: u64 = 100;
 
 /// Writes the accounts, and with `preload` the large values.
 pub async fn write(
@@ -30,12 +30,12 @@ pub async fn write(
     let accounts = (0..ACCOUNTS).map(|i| (format!("b/{i}"), balance.clone())).collect();
     put_all(c, &client, Workload::Bank, accounts).await?;
     if preload {
-        let mut rng = Rng::stream(seed, Stream::Crew, 1);
-        for first in (0..PRELOADED_KEYS).step_by(KEYS_A_TRANSACTION as usize) {
+        let mut rng = Rng::stream(seed, Stream::Clients, 1);
+        for first in (0..PRELOADED_KEYS).step_by(KEYS_PER_TRANSACTION as usize) {
             let mut payload = || -> String {
                 (0..PRELOADED_WORDS).map(|_| format!("{:016x}", rng.next())).collect()
             };
-            let keys = first..first + KEYS_A_TRANSACTION;
+            let keys = first..first + KEYS_PER_TRANSACTION;
             let pairs = keys.map(|i| (format!("p/{i:06}"), payload())).collect();
             put_all(c, &client, Workload::Set, pairs).await?;
         }
@@ -44,7 +44,7 @@ pub async fn write(
     Ok(())
 }
 
-/// Puts pairs in one transaction, as soon as the cluster takes it.
+/// Puts pairs in one transaction, as soon as the cluster accepts writes.
 async fn put_all(
     c: &Endpoints,
     client: &Client,
@@ -62,7 +62,7 @@ async fn put_all(
     }
     loop {
         let puts = texts.iter().map(|(key, text)| Step::put(key.clone(), text.clone()));
-        // The same request until it is answered: a second one could apply twice.
+        // The client retries under the same request ID. A new request could be applied twice.
         let sent = client.txn(Txn::new().then(puts)).timeout(START_MAX).await;
         match sent {
             Ok(response) => {

@@ -1,4 +1,4 @@
-//! The same distances and outages for etcd, on the same switch.
+//! Measures etcd under the same latencies and outages, on the same switch.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! What nodes are asked: who leads, who lives.
+//! Queries the nodes for their status, their leader and their metrics.
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use super::Cluster;
 use crate::random::Rng;
 
 impl Cluster {
-    /// What every node that answers says of itself.
+    /// Returns the status of every node that responds.
     pub async fn statuses(&self) -> Vec<(usize, NodeStatus)> {
         let admin = self.admin.clone().unwrap_or_else(|| self.client_of_all(800, 400, false));
         let each = admin.cluster().status_of_each().await;
         each.into_iter().enumerate().filter_map(|(slot, (_, s))| Some((slot, s.ok()?))).collect()
     }
 
-    /// The slot of the leader, by the highest term.
+    /// Returns the slot of the leader with the highest term.
     pub async fn leader(&self) -> Option<usize> {
         let statuses = self.statuses().await;
         let leaders = statuses.iter().filter(|(_, status)| status.role == NodeRole::Leader);
         leaders.max_by_key(|(_, status)| status.term).map(|(slot, _)| *slot)
     }
 
-    /// A slot that leads, or any that lives.
+    /// Returns the leader's slot, or that of any running node if no leader appears.
     pub async fn leader_or_any(&self, rng: &mut Rng) -> usize {
         let any = self.any(rng);
         for _ in 0..10 {
@@ -35,7 +35,7 @@ impl Cluster {
         any
     }
 
-    /// With that chance the leader, else any that lives.
+    /// Returns the leader with a probability of `percent`, and otherwise any running node.
     pub async fn mostly_leader(&self, rng: &mut Rng, percent: u64) -> usize {
         let any = self.any(rng);
         if rng.chance(percent) { self.leader().await.unwrap_or(any) } else { any }
@@ -48,7 +48,7 @@ impl Cluster {
         others.get(rng.index(others.len())).copied().unwrap_or(0)
     }
 
-    /// The slots with a process.
+    /// Returns the slots that have a process.
     pub fn live(&self) -> Vec<usize> {
         (0..self.slots.len()).filter(|slot| self.slots[*slot].child.is_some()).collect()
     }
@@ -58,16 +58,16 @@ impl Cluster {
         live.get(rng.index(live.len())).copied().unwrap_or(0)
     }
 
-    /// One number of a node's metrics.
+    /// Returns the value of one of a node's metrics.
     pub async fn metric(&self, slot: usize, name: &str) -> Option<f64> {
         let text = self.metrics(slot).await?;
         text.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse().ok()
     }
 
-    /// A node's metrics as it shows them.
+    /// Returns a node's response to `GET /metrics`.
     pub async fn metrics(&self, slot: usize) -> Option<String> {
         let address = self.http_addr(slot);
-        let ask = async {
+        let fetch = async {
             let mut stream = tokio::net::TcpStream::connect(&address).await.ok()?;
             let request =
                 format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
@@ -76,6 +76,6 @@ impl Cluster {
             stream.read_to_string(&mut text).await.ok()?;
             Some(text)
         };
-        tokio::time::timeout(Duration::from_secs(1), ask).await.ok()?
+        tokio::time::timeout(Duration::from_secs(1), fetch).await.ok()?
     }
 }

@@ -1,4 +1,4 @@
-//! Where a bit can be flipped: the bytes in use of a prepared directory's files.
+//! Chooses the bit to flip among the used bytes of a prepared data directory.
 
 use std::fs;
 use std::ops::Range;
@@ -10,11 +10,11 @@ use crate::random::Rng;
 
 const BLOCK_BYTES: usize = 4096;
 
-/// One bit.
+/// The location of one bit.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct BitLocation {
     pub kind: FileKind,
-    /// Below the data directory.
+    /// The path relative to the data directory.
     pub file: PathBuf,
     pub offset: u64,
     pub bit: u8,
@@ -27,28 +27,27 @@ struct Used {
     database: Option<database::InUse>,
 }
 
-/// Bytes on each side of a flipped one by which it is known again.
+/// The number of bytes on each side of a flipped byte that are used to recognize it later.
 const AROUND: usize = 16;
 
-/// A flipped byte and those around it.
-pub fn around(dir: &Path, place: &Place) -> Result<Vec<u8>, String> {
-    let path = dir.join(&place.file);
+/// Returns the flipped byte and its neighbours.
+pub fn around(dir: &Path, location: &BitLocation) -> Result<Vec<u8>, String> {
+    let path = dir.join(&location.file);
     let bytes = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let at = usize::try_from(place.offset).map_err(|error| error.to_string())?;
+    let at = usize::try_from(location.offset).map_err(|error| error.to_string())?;
     Ok(bytes[at.saturating_sub(AROUND)..bytes.len().min(at + AROUND)].to_vec())
 }
 
-/// Whether a bit that was flipped, with `flipped` around it, still lies in a byte in use: a node may
-/// have dropped what it was in  before anything
-/// could read it.
-pub fn is_in_use(dir: &Path, place: &Place, flipped: &[u8]) -> Result<bool, String> {
-    if place.kind != FileKind::State {
+/// Returns whether the flipped bit, with the bytes `flipped` around it, is still in a used byte.
+/// The node may have freed its page before anything read it.
+pub fn is_in_use(dir: &Path, location: &BitLocation, flipped: &[u8]) -> Result<bool, String> {
+    if location.kind != FileKind::State {
         return Ok(true);
     }
-    let path = dir.join(&place.file);
+    let path = dir.join(&location.file);
     let Ok(bytes) = fs::read(&path) else { return Ok(false) };
-    let at = usize::try_from(place.offset).map_err(|error| error.to_string())?;
-    // A file that cannot be walked still has the damage.
+    let at = usize::try_from(location.offset).map_err(|error| error.to_string())?;
+    // A file that cannot be traversed is still corrupt.
     let Ok(used) = database::used(&bytes) else { return Ok(true) };
     // A commit may have copied the page elsewhere.
     let mut copies = (at % database::PAGE_BYTES..bytes.len()).step_by(database::PAGE_BYTES);
@@ -58,8 +57,8 @@ pub fn is_in_use(dir: &Path, place: &Place, flipped: &[u8]) -> Result<bool, Stri
     }))
 }
 
-/// A bit of a byte in use of a kind, or none when there is no such byte.
-pub fn choose(dir: &Path, kind: FileKind, rng: &mut Rng) -> Result<Option<Place>, String> {
+/// Chooses a bit in a used byte of a file of this kind. Returns `None` if there is no such byte.
+pub fn choose(dir: &Path, kind: FileKind, rng: &mut Rng) -> Result<Option<BitLocation>, String> {
     let (byte, bit) = (rng.next(), rng.below(8) as u8);
     let mut all = vec![];
     for path in files(dir, kind) {
@@ -82,7 +81,7 @@ pub fn choose(dir: &Path, kind: FileKind, rng: &mut Rng) -> Result<Option<Place>
             if left < range.len() {
                 let at = range.start + left;
                 let bit = used.database.map_or(bit, |database| database.bit(at, bit));
-                return Ok(Some(Place { kind, file: used.file, offset: at as u64, bit }));
+                return Ok(Some(BitLocation { kind, file: used.file, offset: at as u64, bit }));
             }
             left -= range.len();
         }
@@ -97,7 +96,7 @@ fn log_start(dir: &Path) -> Result<u64, String> {
     Ok(varint.iter().rfold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
 }
 
-/// The blocks of the records from `first` on, each up to its last byte that is not zero.
+/// Returns the blocks of the records from `first` on, each without its trailing zeros.
 fn records_from(bytes: &[u8], first: u64) -> Vec<Range<usize>> {
     let mut ranges = vec![];
     for (i, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
