@@ -1,9 +1,9 @@
-//! Applying committed puts in batches of 64, with the flusher writing behind.
+//! Measures applying committed puts in batches of 64, with the flusher running in the background.
 //!
-//! `plain`: commands of the cluster's own. `sessions`: every command of one client, whose answers
-//! are kept and replaced. `over`: keys already on the disk when the measurement begins.
+//! `plain` applies commands without a session. `sessions` applies the commands of one client, whose
+//! responses are stored and replaced. `over` overwrites keys that are already on disk.
 //!
-//! The directory is made where `TMPDIR` says: point it at the disk to measure.
+//! The data directory is created in `TMPDIR`. Point that at the disk to measure.
 
 #[path = "support/state.rs"]
 mod support;

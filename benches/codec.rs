@@ -1,4 +1,4 @@
-//! What it costs to put a leader's batch into a frame and to take it out: 64 entries of 256 bytes.
+//! Measures encoding and decoding a leader's batch of 64 entries of 256 bytes.
 
 use std::hint::black_box;
 

@@ -1,9 +1,10 @@
-//! Appending to the log until it is acknowledged: batch size by value size, on a real disk.
+//! Measures the time until a log append is acknowledged, by batch size and value size, on a real
+//! disk.
 //!
-//! `one_at_a_time`: one append, one commit, one sync; what a single client waits for.
-//! `pipelined`: 64 appends on their way; what the group commit makes of it.
+//! `one_at_a_time` has one append, commit and sync at a time, which is the latency of a single
+//! client. `pipelined` has 64 appends in flight, which shows the effect of group commit.
 //!
-//! The directory is made where `TMPDIR` says: point it at the disk to measure.
+//! The log directory is created in `TMPDIR`. Point that at the disk to measure.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,7 +23,7 @@ const BATCHES: [u64; 4] = [1, 16, 64, 512];
 const VALUE_BYTES: [usize; 3] = [256, 1024, 16 * 1024];
 const PIPELINE: usize = 64;
 
-/// As a node keeps its log: the last so many entries.
+/// The number of most recent entries that the log retains, as a node's log does.
 const KEPT_ENTRIES: u64 = 20_000;
 const PURGE_EVERY_ENTRIES: u64 = 10_000;
 
@@ -86,7 +87,7 @@ fn log_append(criterion: &mut Criterion) {
         for value_bytes in VALUE_BYTES {
             for batch in BATCHES {
                 if pipeline as u64 * batch * value_bytes as u64 > 64 << 20 {
-                    continue; // The queue's bound would be measured, not the log.
+                    continue; // This would measure the queue's limit, not the log.
                 }
                 let mut log = Log::open(value_bytes);
                 let mut waiting = VecDeque::new();

@@ -1,7 +1,7 @@
-//! Reading: a view, one key, ranges, the past.
+//! Measures reads: opening a view, one key, ranges, and earlier revisions.
 //!
-//! The keys are on the disk (and in its cache); `beside unflushed` has 10,000 changes in memory as
-//! well, which every read looks into first.
+//! The keys are on disk and in the page cache. `beside unflushed` also has 10,000 changes in
+//! memory, which every read searches first.
 
 #[path = "support/state.rs"]
 mod support;
@@ -19,7 +19,7 @@ use support::{BATCH, State, key};
 const KEYS: u64 = 100_000;
 const VALUE_BYTES: usize = 256;
 const UNFLUSHED: u64 = 10_000;
-/// Versions of the one key whose past is read.
+/// The number of versions of the key whose history is read.
 const VERSIONS: u64 = 100_000;
 
 fn reads(criterion: &mut Criterion, name: &str, state: &State) {
@@ -64,7 +64,7 @@ fn reads(criterion: &mut Criterion, name: &str, state: &State) {
 }
 
 fn current(criterion: &mut Criterion) {
-    // Nothing is flushed but on request.
+    // Flush only on request.
     let options = StateOptions {
         flush_interval: Duration::from_secs(3_600),
         flush_bytes: usize::MAX,

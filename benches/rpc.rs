@@ -1,5 +1,5 @@
-//! Small calls over one loopback connection, both ends in this process: what the transport, the
-//! handshake's connection and tarpc cost together, with nothing behind them.
+//! Measures small calls over one loopback connection, with both ends in this process. The handler
+//! does no work, so this is the cost of the transport, the authenticated connection and tarpc.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

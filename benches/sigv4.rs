@@ -1,5 +1,5 @@
-//! What a signature costs: checking a request of 256 bytes, deriving a key, one HMAC; and that an
-//! unknown key takes the time of a wrong signature.
+//! Measures signatures: verifying a request of 256 bytes, deriving a signing key, and one HMAC.
+//! Also shows that an unknown access key takes as long as a wrong signature.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use chainfire::auth::{
 use chainfire::types::Principal;
 use criterion::{Criterion, criterion_group, criterion_main};
 
-/// As in the binary.
+/// The same allocator as in the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -74,7 +74,8 @@ fn signatures(c: &mut Criterion) {
     c.bench_function("hmac_64_bytes", |b| b.iter(|| hmac_sha256(&[1; 32], black_box(&[7; 64]))));
 }
 
-/// A call over RPC: the signature of a frame of 256 bytes, whose key the connection has.
+/// Measures the signature of an RPC frame of 256 bytes, whose signing key the connection already
+/// has.
 fn frames(c: &mut Criterion, date: AmzDate) {
     let signer = Signer::new("known", SecretKey::new("secret"), "chainfire", "chainfire");
     let frame_signer =

@@ -31,7 +31,7 @@ pub struct Task {
 enum Other {
     /// Wait until every endpoint serves; measures nothing
     Ready {
-        /// Wait for so long
+        /// The longest time to wait
         #[arg(long, default_value_t = 10, value_name = "S")]
         seconds: u64,
     },

@@ -1,4 +1,4 @@
-//! A state to measure: opened, filled, applied to.
+//! A state machine fixture for the benchmarks.
 
 #![allow(dead_code, reason = "each benchmark uses its part")]
 
@@ -16,7 +16,7 @@ use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine;
 use tokio::runtime::Runtime;
 
-/// Entries applied together, about as many as a busy node has at hand.
+/// The number of entries that are applied together, which is typical of a busy node.
 pub(crate) const BATCH: u64 = 64;
 
 /// An open state, and the next entry of its log.
@@ -24,18 +24,19 @@ pub(crate) struct State {
     pub(crate) store: StateStore,
     pub(crate) runtime: Runtime,
     next: u64,
-    /// The last sequence of the one client there is.
+    /// The last sequence number of the only client.
     sequence: u64,
     _directory: tempfile::TempDir,
 }
 
-/// The key of a number; scattered, so that neighbours in time are none in the table.
+/// Returns the key for a number. Keys are scattered, so that consecutive numbers are not adjacent
+/// in the table.
 pub(crate) fn key(number: u64) -> Bytes {
     format!("key/{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)).into()
 }
 
 impl State {
-    /// An empty one, in the directory `TMPDIR` names.
+    /// Opens an empty state in `TMPDIR`.
     pub(crate) fn open(options: StateOptions) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let identity = || Identity {
@@ -51,7 +52,7 @@ impl State {
         Self { store, runtime, next: 0, sequence: 0, _directory: directory }
     }
 
-    /// One with `keys` keys on the disk.
+    /// Opens a state with `keys` keys on disk.
     pub(crate) fn filled(options: StateOptions, keys: u64, value_bytes: usize) -> Self {
         let mut state = Self::open(options);
         for start in (0..keys).step_by(BATCH as usize) {
@@ -63,7 +64,8 @@ impl State {
         state
     }
 
-    /// Entries that put each key once. With a client, each has its place in the client's session.
+    /// Returns entries that put each key once. With a client, each put has a sequence number in
+    /// that client's session.
     pub(crate) fn puts(
         &mut self,
         keys: impl Iterator<Item = Bytes>,
@@ -110,7 +112,7 @@ impl State {
         self.runtime.block_on(applied).expect("the state is well");
     }
 
-    /// Every put so far made a revision: what was measured was applied, and not refused.
+    /// Checks that every put so far created a revision, so that no measured put was rejected.
     pub(crate) fn check(&self) {
         let applied = *self.store.applied().borrow();
         assert_eq!(applied.log_id.map(|log_id| log_id.index + 1), Some(self.next));

@@ -1,4 +1,5 @@
-//! What is read of certificates beside rustls: the name of a client, and the last day.
+//! The fields that Chainfire parses from certificates itself: the client's name and the expiry
+//! date.
 #![no_main]
 
 use chainfire::etcd::fuzzing::common_name;
@@ -6,7 +7,7 @@ use chainfire::net::tls::fuzzing::not_after;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable, but a panic is not.
     not_after(bytes);
     common_name(bytes);
 });

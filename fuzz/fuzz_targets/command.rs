@@ -1,4 +1,4 @@
-//! The commands of a log entry: what decodes encodes to the same command.
+//! The commands of a log entry. Whatever decodes must survive a round trip.
 #![no_main]
 
 use chainfire::types::entry_commands::{commands_of, join_commands};

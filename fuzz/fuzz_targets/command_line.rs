@@ -1,4 +1,4 @@
-//! What the command line reads: lines of a transaction and lines of an import.
+//! The command line's input: the lines of a transaction and of an import.
 #![no_main]
 
 use chainfire::cli::fuzzing;

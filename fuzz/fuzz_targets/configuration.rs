@@ -1,4 +1,4 @@
-//! A configuration file, and the list of founders on the command line.
+//! A configuration file, and the list of initial members on the command line.
 #![no_main]
 
 use chainfire::config::{InitialCluster, NodeConfig};

@@ -1,4 +1,4 @@
-//! The bodies of the handshake, in both directions: what decodes encodes to the same.
+//! The handshake messages in both directions. Whatever decodes must survive a round trip.
 #![no_main]
 
 use chainfire::rpc::transport::{

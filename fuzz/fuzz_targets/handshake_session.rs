@@ -1,7 +1,7 @@
-//! Hello, challenge, proof and confirmation, with somebody in between who changes bytes.
+//! The handshake (hello, challenge, proof and confirmation) with bytes modified in transit.
 //!
-//! The first byte of the input says what to do: send the rest to a node, or to a client, as the
-//! other end's bytes; or connect a client with a node and change the bytes between them.
+//! The first byte of the input selects the mode. The rest is either sent to a node or a client as
+//! the peer's bytes, or describes changes to the bytes between a real client and node.
 #![no_main]
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::runtime::Builder;
 const WAIT: Duration = Duration::from_secs(5);
 const IDENTITY: Identity =
     Identity { cluster_id: ClusterId(1), node_id: 2, incarnation: 3, claim: StartClaim::NONE };
-/// No handshake is longer.
+/// An upper bound on the length of a handshake.
 const BUFFER_BYTES: usize = 65_536;
 
 /// Knows one key of one user.
@@ -31,7 +31,7 @@ impl SessionKeys for OneKey {
     }
 }
 
-/// A change of one byte on its way.
+/// A change to one byte in transit.
 struct Edit {
     to_node: bool,
     place: usize,
@@ -39,7 +39,7 @@ struct Edit {
 }
 
 impl Edit {
-    /// Reads a direction, a place and what to change.
+    /// Decodes the direction, the offset and the change.
     fn read(bytes: &[u8]) -> Self {
         let to_node = bytes[0] & 1 == 0;
         Self {
@@ -58,7 +58,7 @@ fuzz_target!(
     ]),
     |bytes: &[u8]| {
         let Some((kind, rest)) = bytes.split_first() else { return };
-        // Nobody waits for real: time jumps when all are waiting.
+        // Time is paused, and advances whenever all tasks are idle.
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(async {
             match kind % 3 {
@@ -78,7 +78,7 @@ fuzz_target!(
     }
 );
 
-/// Whoever is told yes has talked with the other end alone.
+/// Checks that a side accepts the handshake only if it received the other side's bytes unmodified.
 async fn tampered(edits: &[u8]) {
     let edits: Vec<Edit> = edits.chunks_exact(3).take(8).map(Edit::read).collect();
     let ((near, client_side), (node_side, far)) = (duplex(BUFFER_BYTES), duplex(BUFFER_BYTES));
@@ -87,12 +87,12 @@ async fn tampered(edits: &[u8]) {
     match changed {
         (false, false) => assert!(client && node, "an honest connection was refused"),
         (true, _) => assert!(!client && !node, "a changed hello or proof was taken"),
-        // A node may have said yes before its confirmation was changed.
+        // The node may have accepted before its confirmation was modified.
         (false, true) => assert!(!client, "a changed response was taken"),
     }
 }
 
-/// Connects to `socket` and says whether a node is there.
+/// Runs the client's handshake on `socket`, and returns whether it succeeded.
 async fn client(mut socket: DuplexStream) -> bool {
     let signer = Signer::new("K", SecretKey::new("secret"), "c".to_owned(), CLIENT_SERVICE);
     let hello = Hello::SignedClient {
@@ -104,15 +104,15 @@ async fn client(mut socket: DuplexStream) -> bool {
     greet_signed(&mut socket, &hello, Arc::new(signer), WAIT).await.is_ok()
 }
 
-/// Lets `socket` in, or not.
+/// Runs the node's handshake on `socket`, and returns whether it accepted the client.
 async fn node(mut socket: DuplexStream) -> bool {
     let guard =
         Guard { cluster_name: "c".to_owned(), service: CLIENT_SERVICE, keys: Arc::new(OneKey) };
     accept(&mut socket, IDENTITY, Some(&guard), WAIT, |_: &Hello| Ok(())).await.is_ok()
 }
 
-/// Passes on what both say, changed, until either ends. Returns whether anything to the node and
-/// anything to the client was changed.
+/// Forwards both directions with the edits applied, until either side closes. Returns whether any
+/// byte to the node, and any byte to the client, was modified.
 async fn between(client: DuplexStream, node: DuplexStream, edits: &[Edit]) -> (bool, bool) {
     let (from_client, to_client) = tokio::io::split(client);
     let (from_node, to_node) = tokio::io::split(node);

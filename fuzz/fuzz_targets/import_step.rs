@@ -1,4 +1,4 @@
-//! The requests of an import from etcd: what decodes encodes to the same.
+//! The requests of an import from etcd. Whatever decodes must survive a round trip.
 #![no_main]
 
 use chainfire::types::Operation;

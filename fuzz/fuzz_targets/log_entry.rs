@@ -1,4 +1,4 @@
-//! An entry of the replicated log, the records beside the entries, and the journal.
+//! A log entry, the log's metadata records, and the journal.
 #![no_main]
 
 use chainfire::storage::log::fuzzing;

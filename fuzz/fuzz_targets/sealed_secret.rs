@@ -1,4 +1,4 @@
-//! A sealed secret: what nobody sealed does not open.
+//! A sealed secret. Bytes that were not sealed with the master key must not open.
 #![no_main]
 
 use chainfire::auth::seal::NONCE_BYTES;
@@ -14,7 +14,7 @@ fuzz_target!(
         if let Ok(secret) = master().open(bytes, &OF) {
             assert_eq!(sealed(secret.expose()), bytes, "somebody made a sealed secret");
         }
-        // As a secret, it comes back from its own seal and from no damaged one.
+        // Used as a secret, the input must survive sealing, and a corrupted seal must not open.
         let Ok(text) = std::str::from_utf8(bytes) else { return };
         let mut seal = sealed(text);
         assert_eq!(master().open(&seal, &OF).expect("it was sealed for this").expose(), text);

@@ -1,4 +1,4 @@
-//! What the verifier reads of a stranger: target, headers, credentials, dates, escapes.
+//! The untrusted input of the signature verifier: target, headers, credentials, dates and escapes.
 //!
 //! The input is a request as text: a request line, header lines, an empty line, a body.
 #![no_main]

@@ -1,13 +1,13 @@
 //! What the fuzz targets share.
 //!
-//! A fuzzer that starts from nothing spends its minute on the first byte of a format. So each
-//! target first encodes some real values with the crate's own encoders and lays them into the
-//! corpus directory it was given: the seeds are always of the current format.
+//! A fuzzer without seeds spends its time on the first byte of a format. So each target first
+//! encodes some real values with the crate's own encoders and writes them to its corpus directory.
+//! The seeds are thus always in the current format.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Lays the seeds into the corpus directory named on the command line, if there is one.
+/// Writes the seeds to the corpus directory named on the command line, if there is one.
 pub fn plant(seeds: impl IntoIterator<Item = Vec<u8>>) {
     let corpus = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let Some(corpus) = corpus.map(PathBuf::from).filter(|path| path.is_dir()) else { return };

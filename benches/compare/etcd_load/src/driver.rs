@@ -1,4 +1,4 @@
-//! The operations of a load on etcd.
+//! The load generator's driver for etcd.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -32,7 +32,7 @@ const END: Bytes = Bytes::from_static(b"bench0");
 /// The options that only this driver has.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Deal the connections out to all endpoints, instead of opening all to the leader
+    /// Spread the connections over all endpoints, instead of opening all to the leader
     #[arg(long)]
     spread: bool,
     /// Log in first

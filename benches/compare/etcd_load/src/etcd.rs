@@ -1,4 +1,4 @@
-//! etcd, as far as a load needs it.
+//! A minimal etcd client for the load generator.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,34 +22,34 @@ use crate::messages::{
     TxnRequest, TxnResponse,
 };
 
-/// How long one request may take, as chainfire's client has it.
+/// The request timeout, which matches that of Chainfire's client.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long opening a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a cluster that is up may take to have a leader.
+/// How long a running cluster may take to elect a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long one attempt may take while a node starts, and the pause between two.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
 
-/// Connections to one or more nodes, taken in turn.
+/// Connections to one or more nodes, used round-robin.
 #[derive(Debug)]
 pub struct Etcd {
     connections: Vec<Channel>,
     next: AtomicUsize,
 }
 
-/// The token that every request carries, once there was a login.
+/// The token that every request carries after a login.
 static TOKEN: OnceLock<AsciiMetadataValue> = OnceLock::new();
 
 /// `Compare.CompareTarget.MOD`.
 const TARGET_MOD: i32 = 2;
 
 impl Etcd {
-    /// Opens so many connections, dealt out to the endpoints.
+    /// Opens `connections` connections, spread over the endpoints.
     pub async fn connect(endpoints: &[String], connections: usize) -> Result<Self, String> {
         let mut opened = Vec::new();
         for endpoint in endpoints.iter().cycle().take(connections) {
@@ -58,14 +58,14 @@ impl Etcd {
         Ok(Self { connections: opened, next: AtomicUsize::new(0) })
     }
 
-    /// Stores a value, attached to a lease unless that is 0. Answers the revision.
+    /// Stores a value, attached to `lease` unless that is 0. Returns the revision.
     pub async fn put(&self, key: Bytes, value: Bytes, lease: i64) -> Result<u64, String> {
         let request = PutRequest { key, value, lease };
         let response: PutResponse = self.call("/etcdserverpb.KV/Put", request).await?;
         Ok(response.header.map_or(0, |header| header.revision.cast_unsigned()))
     }
 
-    /// Grants a lease for so many seconds. Answers its id.
+    /// Grants a lease of `ttl` seconds and returns its ID.
     pub async fn grant(&self, ttl: i64) -> Result<i64, String> {
         let request = LeaseGrantRequest { ttl };
         let response: LeaseGrantResponse =
@@ -80,8 +80,8 @@ impl Etcd {
         Ok(response.header.map_or(0, |header| header.revision.cast_unsigned()))
     }
 
-    /// Opens a stream both ways over the next connection, with its first request, for etcd says
-    /// nothing before that.
+    /// Opens a bidirectional stream on the next connection. It sends the first request at once,
+    /// because etcd sends nothing before that.
     pub async fn stream<Q, A>(
         &self,
         path: &'static str,
@@ -103,7 +103,7 @@ impl Etcd {
         Ok((sender, responses.into_inner()))
     }
 
-    /// Reads one key: whether it is there.
+    /// Reads one key and returns whether it exists.
     pub async fn get(&self, request: RangeRequest) -> Result<bool, String> {
         Ok(!self.range(request).await?.kvs.is_empty())
     }
@@ -173,7 +173,7 @@ fn with_token<T>(message: T) -> Request<T> {
     request
 }
 
-/// A status without its metadata, so that equal failures are counted together.
+/// Formats a status without its metadata, so that equal failures are counted together.
 pub fn describe(status: Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
@@ -190,7 +190,7 @@ async fn open(endpoint: &str) -> Result<Channel, String> {
         .map_err(failed)
 }
 
-/// The endpoint whose node says that it leads.
+/// Returns the endpoint whose node reports itself as the leader.
 pub async fn find_leader(endpoints: &[String]) -> Result<String, String> {
     let until = Instant::now() + LEADER_TIMEOUT;
     while Instant::now() < until {
@@ -207,7 +207,7 @@ pub async fn find_leader(endpoints: &[String]) -> Result<String, String> {
     Err("none of the endpoints is the leader's".to_owned())
 }
 
-/// Answers when every endpoint has answered a linearizable read.
+/// Waits until every endpoint has served a linearizable read.
 pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result<(), String> {
     let until = Instant::now() + at_most;
     for endpoint in endpoints {
@@ -221,9 +221,9 @@ pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result
     Ok(())
 }
 
-/// One attempt at a linearizable read. The leader is asked for first: a read that comes to etcd 3.4
-/// before there is a leader waits out the server's own timeout of seconds, and so does every read
-/// behind it.
+/// Attempts one linearizable read. It checks for a leader first: in etcd 3.4, a read that arrives
+/// before there is a leader blocks for the server's timeout of several seconds, and so does every
+/// read behind it.
 async fn probe(endpoint: &String) -> Result<(), String> {
     let read = async {
         let node = Etcd::connect(std::slice::from_ref(endpoint), 1).await?;

@@ -1,7 +1,7 @@
 //! The leases of one client.
 //!
-//! etcd renews one lease by one message. A client sends the messages of all its leases over a
-//! stream of its own, and then reads as many responses.
+//! etcd renews one lease per message. A client sends the messages for all its leases on its own
+//! stream, and then reads as many responses.
 
 use tokio::sync::mpsc::UnboundedSender;
 use tonic::Streaming;
@@ -28,7 +28,7 @@ impl Holder {
 
     pub async fn keep_alive(&mut self) -> Result<(), String> {
         for id in &self.ids {
-            // A stream that has ended says so where it is read.
+            // If the stream has ended, the reader sees the error.
             let _ = self.requests.send(LeaseKeepAliveRequest { id: *id });
         }
         for _ in &self.ids {

@@ -14,7 +14,7 @@ use clap::Parser;
 
 use driver::{EtcdDriver, Options, WORKLOADS};
 
-/// Loads etcd the way `chainfire bench` loads chainfire, and answers in the same JSON.
+/// Loads etcd the way `chainfire bench` loads Chainfire, and prints the same JSON.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(flatten)]

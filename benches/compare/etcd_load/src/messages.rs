@@ -1,6 +1,6 @@
-//! The messages of etcd's gRPC that a load needs, by the field numbers of etcd's `rpc.proto` and
-//! `kv.proto`. Fields that are never set and never looked at are left out, but for those that
-//! every answer carries: a client that reads them is a client as anybody's.
+//! The etcd gRPC messages that the load generator needs, with the field numbers of etcd's
+//! `rpc.proto` and `kv.proto`. Unused fields are omitted, except those that every response carries,
+//! so that decoding costs as much as in any other client.
 
 use bytes::Bytes;
 
@@ -156,12 +156,12 @@ pub struct StatusRequest {}
 pub struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<ResponseHeader>,
-    /// The leader's member id; 0 = none is known.
+    /// The leader's member ID, or 0 if no leader is known.
     #[prost(uint64, tag = "4")]
     pub leader: u64,
 }
 
-/// `etcdserverpb.WatchRequest`, of which only a creation is ever sent.
+/// `etcdserverpb.WatchRequest`. Only create requests are sent.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WatchRequest {
     #[prost(message, optional, tag = "1")]
@@ -207,7 +207,7 @@ pub struct Event {
     pub kv: Option<KeyValue>,
 }
 
-/// `etcdserverpb.LeaseGrantRequest`. Without an id the server picks one.
+/// `etcdserverpb.LeaseGrantRequest`. It has no ID, so the server picks one.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LeaseGrantRequest {
     #[prost(int64, tag = "1")]
@@ -239,7 +239,7 @@ pub struct LeaseKeepAliveResponse {
     pub header: Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// 0 = there is no such lease.
+    /// 0 if the lease does not exist.
     #[prost(int64, tag = "3")]
     pub ttl: i64,
 }

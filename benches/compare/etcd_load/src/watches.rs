@@ -1,7 +1,7 @@
-//! The watches of a load.
+//! The load generator's watches on etcd.
 //!
-//! Each connection has one stream for its watches, as etcd's own client has. A task takes its
-//! responses apart and hands them to one reader for each watch.
+//! Each connection has one stream for its watches, as in etcd's own client. A task demultiplexes
+//! the responses to one reader per watch.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ use crate::tool::generator::watches::Observer;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Makes the watches, dealt out over the connections. Answers the tasks that read them.
+/// Creates the watches, spread over the connections. Returns the tasks that read them.
 pub async fn open(etcd: &Etcd, plan: &Plan, observer: &Observer) -> Result<JoinSet<()>, String> {
     let (count, connections) = (plan.watches, plan.watch_connections);
     let mut readers = JoinSet::new();
@@ -26,7 +26,7 @@ pub async fn open(etcd: &Etcd, plan: &Plan, observer: &Observer) -> Result<JoinS
         let mut by_id = HashMap::new();
         let mut requests = Vec::new();
         for number in (connection..count).step_by(connections as usize) {
-            // etcd picks an id itself when it is 0.
+            // etcd picks the ID itself if it is 0.
             let watch_id = number as i64 + 1;
             let (told, events) = unbounded_channel();
             by_id.insert(watch_id, told);
@@ -36,7 +36,7 @@ pub async fn open(etcd: &Etcd, plan: &Plan, observer: &Observer) -> Result<JoinS
         }
         let (sender, mut responses) = etcd.stream(WATCH, requests.remove(0)).await?;
         for request in requests {
-            // A stream that has ended says so where it is read.
+            // If the stream has ended, the reader sees the error.
             let _ = sender.send(request);
         }
         for _ in 0..by_id.len() {
@@ -52,7 +52,7 @@ pub async fn open(etcd: &Etcd, plan: &Plan, observer: &Observer) -> Result<JoinS
 pub async fn replay(etcd: &Etcd, replay: &mut Replay) -> Result<(), String> {
     let request = create(WatchCreateRequest {
         key: PREFIX.into(),
-        // The first key behind those that begin with the prefix.
+        // The first key after those with the prefix.
         range_end: PREFIX.replace('/', "0").into(),
         start_revision: replay.first.cast_signed(),
         watch_id: 1,
@@ -73,7 +73,7 @@ fn create(create: WatchCreateRequest) -> WatchRequest {
     WatchRequest { create: Some(create) }
 }
 
-/// The next response of a watch that lives.
+/// Unwraps a response of a watch that must still be open.
 fn expect(response: Result<Option<WatchResponse>, Status>) -> Result<WatchResponse, String> {
     match response {
         Ok(Some(response)) if response.canceled => {
@@ -85,7 +85,7 @@ fn expect(response: Result<Option<WatchResponse>, Status>) -> Result<WatchRespon
     }
 }
 
-/// Hands the events of a stream to the readers of its watches, until it ends.
+/// Forwards the events of a stream to the readers of its watches, until the stream ends.
 async fn deal_out(
     _keeps_open: UnboundedSender<WatchRequest>,
     mut responses: Streaming<WatchResponse>,

@@ -11,7 +11,7 @@ use clap::Parser;
 use tool::generator::plan::Workload;
 use zookeeper::Sessions;
 
-/// Loads `ZooKeeper` the way `chainfire bench` loads chainfire, and answers in the same JSON.
+/// Loads `ZooKeeper` the way `chainfire bench` loads Chainfire, and prints the same JSON.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(flatten)]

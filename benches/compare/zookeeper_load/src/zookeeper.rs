@@ -1,4 +1,4 @@
-//! `ZooKeeper`, as far as a load needs it.
+//! The load generator's driver for `ZooKeeper`.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,17 +14,17 @@ use crate::tool::LastLine;
 use crate::tool::generator::driver::{Driver, Fault};
 use crate::tool::generator::plan::Plan;
 
-/// How long a cluster that is up may take to have a leader, and the pause between two questions.
+/// How long a running cluster may take to elect a leader, and the pause between two polls.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
-/// Sessions with one node, taken in turn. Each has a connection.
+/// Sessions with one node, used round-robin. Each has its own connection.
 pub struct Sessions {
     clients: Vec<Client>,
     next: AtomicUsize,
 }
 
-/// Answers when every endpoint serves.
+/// Waits until every endpoint serves.
 pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result<(), String> {
     let until = Instant::now() + at_most;
     for endpoint in endpoints {
@@ -51,7 +51,7 @@ async fn find_leader(endpoints: &[String]) -> Result<String, String> {
     Err("none of the endpoints is the leader's".to_owned())
 }
 
-/// What a node says that it is; nothing while it does not serve.
+/// Returns the mode that a node reports, or `None` while it does not serve.
 async fn mode(endpoint: &str) -> Option<String> {
     let mut stream = TcpStream::connect(endpoint).await.ok()?;
     stream.write_all(b"srvr").await.ok()?;
@@ -61,7 +61,7 @@ async fn mode(endpoint: &str) -> Option<String> {
 }
 
 impl Sessions {
-    /// Connects to the leader, and makes the keys of the plan paths below `/bench`.
+    /// Connects to the leader, and turns the plan's keys into paths below `/bench`.
     pub async fn connect(endpoints: &[String], plan: &mut Plan) -> Result<Self, String> {
         let leader = find_leader(endpoints).await?;
         let mut clients = Vec::new();
@@ -109,7 +109,7 @@ impl Driver for Sessions {
 
     async fn get(&self, key: Bytes, serializable: bool) -> Result<(), String> {
         let (client, path) = (self.client(), path(&key));
-        // Both are under way at once: a session's requests are answered in their order.
+        // Both requests are pipelined, because a session's requests are processed in order.
         let sync = (!serializable).then(|| client.sync(path));
         let data = client.get_data(path);
         if let Some(sync) = sync {
