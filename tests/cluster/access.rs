@@ -1,4 +1,4 @@
-//! Who may do what, on real nodes.
+//! Authentication and authorization on real nodes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn client_as(cluster: &Cluster, credentials: &Credentials, timeout: Duration) ->
         .credentials(credentials)
         .timeout(timeout)
         .build();
-    client.expect("the address is an address")
+    client.expect("the address is valid")
 }
 
 fn root(cluster: &Cluster) -> Client {
@@ -33,7 +33,7 @@ fn root(cluster: &Cluster) -> Client {
 }
 
 async fn new_key(root: &Client, user: &str) -> Credentials {
-    let key = root.access().create_key(user).await.expect("it is made");
+    let key = root.access().create_key(user).await.expect("the key is created");
     Credentials {
         access_key_id: key.access_key_id,
         secret_access_key: SecretKey::new(key.secret_access_key),
@@ -42,10 +42,10 @@ async fn new_key(root: &Client, user: &str) -> Credentials {
 }
 
 async fn change(client: &Client, operation: AccessOperation) {
-    client.access().change(operation).await.expect("it is changed");
+    client.access().change(operation).await.expect("the change is applied");
 }
 
-/// A user with a role of its own name, which grants reading and writing under its name.
+/// Adds a user and a role of the same name, which may read and write the keys under `user/`.
 async fn add_user(root: &Client, user: &str) -> Credentials {
     let (name, role) = (user.to_owned(), user.to_owned());
     change(root, AccessOperation::AddUser { name }).await;
@@ -61,9 +61,9 @@ fn is_denied<T: std::fmt::Debug>(response: &Result<T, Error>) -> bool {
     matches!(response, Err(Error::Failed(Failure::PermissionDenied { .. })))
 }
 
-/// Requests that are made together share a call, and without a quorum only some of them have an outcome.
+/// Concurrent requests are batched into one call. Without a quorum, only the denied ones complete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_is_told_beside_writes_that_hang() {
+async fn a_denial_is_returned_while_writes_in_the_same_batch_hang() {
     let cluster = Cluster::start(3);
     let credentials = add_user(&root(&cluster), "ann").await;
     cluster.wait_converged().await;
@@ -73,17 +73,17 @@ async fn a_refusal_is_told_beside_writes_that_hang() {
         .endpoints(endpoints.split(',').skip(leader).take(1))
         .credentials(&credentials)
         .timeout(Duration::from_secs(3));
-    let ann = ann.build().expect("the address is an address");
-    ann.put("ann/key", "value").await.expect("her own");
+    let ann = ann.build().expect("the address is valid");
+    ann.put("ann/key", "value").await.expect("the user has permission");
 
-    let followers = || cluster.nodes.iter().enumerate().filter(|(place, _)| *place != leader);
+    let followers = || cluster.nodes.iter().enumerate().filter(|(index, _)| *index != leader);
     followers().for_each(|(_, follower)| follower.pause());
     let puts = (0..8).map(async |number| {
         let prefix = if number % 2 == 0 { "ann" } else { "secret" };
         (number, ann.put(format!("{prefix}/{number}"), "value").await)
     });
     for (number, outcome) in join_all(puts).await {
-        assert!(outcome.is_err(), "{number}: nobody can have acknowledged it");
+        assert!(outcome.is_err(), "{number}: acknowledged without a quorum");
         assert_eq!(is_denied(&outcome), number % 2 == 1, "{number}: {outcome:?}");
     }
     followers().for_each(|(_, follower)| follower.resume());
@@ -91,15 +91,15 @@ async fn a_refusal_is_told_beside_writes_that_hang() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     root.put("secret", "s3cr3t").await.expect("root may do everything");
     let ann = client_as(&cluster, &add_user(&root, "ann").await, WAIT_MAX);
 
-    ann.put("ann/1", "v").await.expect("her own");
-    assert!(ann.get("ann/1").await.expect("her own").is_some());
-    assert_eq!(ann.prefix("ann/").await.expect("her own").count, 1);
-    ann.delete("ann/2").await.expect("her own");
+    ann.put("ann/1", "v").await.expect("the user has permission");
+    assert!(ann.get("ann/1").await.expect("the user has permission").is_some());
+    assert_eq!(ann.prefix("ann/").await.expect("the user has permission").count, 1);
+    ann.delete("ann/2").await.expect("the user has permission");
     assert!(is_denied(&ann.put("secret", "x").await));
     assert!(is_denied(&ann.get("secret").await));
     assert!(is_denied(&ann.prefix("").count_only().await));
@@ -115,18 +115,18 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
         is_denied(&ann.access().users().await) && is_denied(&ann.access().create_key("ann").await)
     );
 
-    ann.cluster().status().await.expect("whoever has a key may ask");
-    ann.cluster().members().await.expect("whoever has a key may ask");
-    let who = ann.access().who_am_i().await.expect("whoever has a key may ask");
+    ann.cluster().status().await.expect("any authenticated user may call this");
+    ann.cluster().members().await.expect("any authenticated user may call this");
+    let who = ann.access().who_am_i().await.expect("any authenticated user may call this");
     assert_eq!((who.user.as_str(), who.roles.contains("ann")), ("ann", true));
-    let text = root.get("secret").await.expect("root reads").expect("it is there").value;
+    let text = root.get("secret").await.expect("root reads").expect("it exists").value;
     assert_eq!(text, "s3cr3t");
     let log = eventually("the refusals are in the audit log", async || {
         let read = |name| std::fs::read_to_string(cluster.nodes[0].data_dir.join(name)).ok();
         let (changes, refusals) = (read("audit.log")?, read("audit-refused.log")?);
-        let is_there = refusals.matches("\"reason\":\"not_permitted\"").count() >= 9
+        let is_logged = refusals.matches("\"reason\":\"not_permitted\"").count() >= 9
             && changes.contains("\"action\":\"put\"");
-        is_there.then_some((changes, refusals))
+        is_logged.then_some((changes, refusals))
     });
     let (changes, refusals) = log.await;
     assert!(!changes.contains("\"refused\"") && !refusals.contains("\"allowed\""));
@@ -134,16 +134,16 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_forbidden_concerns_no_other_request_that_is_made_with_it() {
+async fn a_denied_request_does_not_affect_the_rest_of_its_batch() {
     let cluster = Cluster::start(1);
     let key = add_user(&root(&cluster), "ann").await;
     let ann = client_as(&cluster, &key, WAIT_MAX);
-    let place = |number: usize| match number % 4 {
+    let key_of = |number: usize| match number % 4 {
         0 => format!("bob/{number}"),
         _ => format!("ann/{number}"),
     };
-    let puts = join_all((0..40).map(|number| ann.put(place(number), "").into_future())).await;
-    let gets = join_all((0..40).map(|number| ann.get(place(number)).into_future())).await;
+    let puts = join_all((0..40).map(|number| ann.put(key_of(number), "").into_future())).await;
+    let gets = join_all((0..40).map(|number| ann.get(key_of(number)).into_future())).await;
     for (number, (put, get)) in puts.iter().zip(&gets).enumerate() {
         let is_forbidden = number % 4 == 0;
         assert_eq!((is_denied(put), is_denied(get)), (is_forbidden, is_forbidden), "{number}");
@@ -152,12 +152,12 @@ async fn what_is_forbidden_concerns_no_other_request_that_is_made_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_deactivated_stops_at_once_also_where_it_is_in_use() {
-    let cluster = Cluster::of_one();
+async fn deactivating_an_access_key_affects_open_connections() {
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     let credentials = add_user(&root, "ann").await;
     let ann = client_as(&cluster, &credentials, Duration::from_secs(2));
-    ann.put("ann/1", "v").await.expect("her own");
+    ann.put("ann/1", "v").await.expect("the user has permission");
     let id = credentials.access_key_id.clone();
     change(&root, AccessOperation::SetKeyActive { id: id.clone(), active: false }).await;
     cluster.nodes[0].wait_logged("its key is no longer accepted").await;
@@ -165,7 +165,7 @@ async fn a_key_that_is_deactivated_stops_at_once_also_where_it_is_in_use() {
     assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");
     change(&root, AccessOperation::SetKeyActive { id, active: true }).await;
     eventually("the key is accepted again", async || ann.get("ann/1").await.ok()).await;
-    // A role that is taken away counts from the next request on, on the same connection.
+    // Revoking a role takes effect on the open connection.
     let (user, role) = ("ann".to_owned(), "ann".to_owned());
     change(&root, AccessOperation::RevokeRole { user, role }).await;
     eventually("nothing is granted any more", async || {
@@ -175,7 +175,7 @@ async fn a_key_that_is_deactivated_stops_at_once_also_where_it_is_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_deactivated_stops_on_every_node() {
+async fn a_deactivated_access_key_is_rejected_on_every_node() {
     let cluster = Cluster::start(3);
     let root = root(&cluster);
     let credentials = add_user(&root, "ann").await;
@@ -195,7 +195,7 @@ async fn a_key_that_is_deactivated_stops_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_rotated_under_load_without_a_failure() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     let old = add_user(&root, "ann").await;
     let load = Load::start(&client_as(&cluster, &old, WAIT_MAX), "ann/old", 8);
@@ -220,10 +220,11 @@ async fn keys_are_rotated_under_load_without_a_failure() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn root_can_be_disabled_once_there_is_another_administrator() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     let disable = AccessOperation::SetUserActive { name: ROOT.to_owned(), active: false };
-    let refused = root.access().change(disable.clone()).await.expect_err("nobody would be left");
+    let refused =
+        root.access().change(disable.clone()).await.expect_err("no administrator would remain");
     assert_eq!(refused.operation(), Some(&AccessError::LastAdministrator.into()));
     change(&root, AccessOperation::AddUser { name: "ann".into() }).await;
     let (user, role) = ("ann".to_owned(), ROOT.to_owned());
@@ -231,35 +232,36 @@ async fn root_can_be_disabled_once_there_is_another_administrator() {
     let ann = client_as(&cluster, &new_key(&root, "ann").await, WAIT_MAX);
     change(&ann, disable).await;
     let refused = ann.access().remove_user("ann").await;
-    let refused = refused.expect_err("nobody would be left");
+    let refused = refused.expect_err("no administrator would remain");
     assert_eq!(refused.operation(), Some(&AccessError::LastAdministrator.into()));
     ann.put("k", "v").await.expect("an administrator may do everything");
 }
 
 #[test]
 fn users_roles_and_keys_are_managed_from_the_command_line() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (endpoints, root) = (cluster.endpoints(), root_credentials_file());
     let file = cluster.directory().join("ann.toml");
-    let (root, file_text) = (root.to_str().expect("text"), file.to_str().expect("text"));
+    let (root, file_text) =
+        (root.to_str().expect("valid UTF-8"), file.to_str().expect("valid UTF-8"));
     let run = |credentials: &str, arguments: &[&str]| {
         let global = ["--endpoints", &endpoints, "--credentials", credentials];
         let output = chainfire(&[&global[..], arguments].concat());
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), error)
     };
-    let done = |arguments: &[&str]| {
+    let run_ok = |arguments: &[&str]| {
         let (code, text, error) = run(root, arguments);
         assert_eq!(code, Some(0), "{arguments:?}: {error}");
         text
     };
-    done(&["user", "add", "ann"]);
-    done(&["role", "add", "web"]);
-    done(&["role", "grant", "web", "readwrite", "web/", "--prefix"]);
-    done(&["role", "grant", "web", "read", "a", "c"]);
-    done(&["user", "grant-role", "ann", "web"]);
-    done(&["key", "create", "ann", "--out", file_text]);
-    let mode = file.metadata().expect("it was made").permissions().mode();
+    run_ok(&["user", "add", "ann"]);
+    run_ok(&["role", "add", "web"]);
+    run_ok(&["role", "grant", "web", "readwrite", "web/", "--prefix"]);
+    run_ok(&["role", "grant", "web", "read", "a", "c"]);
+    run_ok(&["user", "grant-role", "ann", "web"]);
+    run_ok(&["key", "create", "ann", "--out", file_text]);
+    let mode = file.metadata().expect("the file exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let (code, _, error) = run(file_text, &["put", "web/1", "v"]);
     assert_eq!(code, Some(0), "{error}");
@@ -267,44 +269,44 @@ fn users_roles_and_keys_are_managed_from_the_command_line() {
     assert!(code == Some(1) && error.contains("user ann may not write \"a\""), "{error}");
     let (_, whoami, _) = run(file_text, &["whoami", "-o", "json"]);
     assert!(whoami.contains("\"user\":\"ann\"") && whoami.contains("[\"web\"]"), "{whoami}");
-    assert!(done(&["role", "show", "web"]).contains("read [\"a\", \"c\")"));
-    assert!(done(&["user", "show", "ann", "-o", "json"]).contains("\"active\":true"));
-    let rotated = done(&["key", "rotate", "ann"]);
+    assert!(run_ok(&["role", "show", "web"]).contains("read [\"a\", \"c\")"));
+    assert!(run_ok(&["user", "show", "ann", "-o", "json"]).contains("\"active\":true"));
+    let rotated = run_ok(&["key", "rotate", "ann"]);
     assert!(rotated.contains("secret_access_key = ") && rotated.contains("key deactivate CF"));
-    let keys = done(&["key", "list", "ann"]);
+    let keys = run_ok(&["key", "list", "ann"]);
     assert_eq!(keys.matches("active").count(), 2, "{keys}");
-    done(&["role", "revoke", "web", "a", "c"]);
-    done(&["user", "disable", "ann"]);
+    run_ok(&["role", "revoke", "web", "a", "c"]);
+    run_ok(&["user", "disable", "ann"]);
     let (code, _, error) = run(file_text, &["--timeout", "1s", "get", "web/1"]);
     assert_eq!(code, Some(1), "{error}");
-    done(&["user", "remove", "ann"]);
-    done(&["role", "remove", "web"]);
+    run_ok(&["user", "remove", "ann"]);
+    run_ok(&["role", "remove", "web"]);
     let (code, _, error) = run(root, &["user", "show", "ann"]);
     assert!(code == Some(1) && error.contains("user ann does not exist"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_asked_for_twice_is_made_once_and_told_once() {
-    let cluster = Cluster::of_one();
+async fn a_retried_key_creation_creates_one_key_and_returns_its_secret_once() {
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     change(&root, AccessOperation::AddUser { name: "ann".into() }).await;
     let signer = Some(Arc::new(root_credentials().signer(CLIENT_SERVICE)));
     let options = ConnectOptions { credentials: signer, ..ConnectOptions::default() };
-    let connection = connect_store(&cluster.endpoints(), &options).await.expect("let in");
-    let ask = async |request| {
+    let connection = connect_store(&cluster.endpoints(), &options).await.expect("authenticated");
+    let send = async |request| {
         let response = connection.client.access(call_context(WAIT_MAX), request).await;
-        response.expect("the node answers")
+        response.expect("the node responds")
     };
     let request_id = first_of_client_7();
     let limits = KeyLimits::default();
     let create = AccessRequest::CreateKey { request_id, user: "ann".into(), limits };
-    let Ok(AccessResponse::KeyCreated(key)) = ask(create.clone()).await else { panic!("no key") };
-    let again = ask(create).await.expect_err("the secret is told once").to_string();
+    let Ok(AccessResponse::KeyCreated(key)) = send(create.clone()).await else { panic!("no key") };
+    let again = send(create).await.expect_err("the secret is returned only once").to_string();
     let advice = format!("key remove {}", key.access_key_id);
     assert!(again.contains(&advice) && !again.contains(&key.secret_access_key), "{again}");
-    assert_eq!(root.access().keys_of("ann").await.expect("root may").len(), 1);
+    assert_eq!(root.access().keys_of("ann").await.expect("root has permission").len(), 1);
 
-    // Nobody seals a secret for the cluster, or goes round the call.
+    // A client cannot supply its own sealed secret, either as an access change or as a plain write.
     let key = AccessKey {
         id: "CF00".into(),
         user: "ann".into(),
@@ -317,19 +319,19 @@ async fn a_key_that_is_asked_for_twice_is_made_once_and_told_once() {
     let request_id = RequestId { sequence: 2, ..request_id };
     let operation = AccessOperation::CreateKey { key: key.into(), now_seconds: 0 };
     let sealed = AccessRequest::Change { request_id, operation: operation.clone() };
-    assert!(matches!(ask(sealed).await, Err(RequestError::Invalid { .. })));
+    assert!(matches!(send(sealed).await, Err(RequestError::Invalid { .. })));
     let write = WriteRequest { request_id, operation: Operation::Access(operation) };
     let response = connection.client.write(call_context(WAIT_MAX), write).await;
-    assert!(matches!(response.expect("the node answers"), Err(RequestError::Invalid { .. })));
+    assert!(matches!(response.expect("the node responds"), Err(RequestError::Invalid { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_ends_on_its_day_and_counts_only_in_its_networks() {
-    let cluster = Cluster::of_one();
+async fn an_access_key_expires_and_works_only_from_its_networks() {
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     add_user(&root, "ann").await;
     let limited = async |limits: KeyLimits| {
-        let key = root.access().create_key("ann").limits(limits).await.expect("it is made");
+        let key = root.access().create_key("ann").limits(limits).await.expect("the key is created");
         let credentials = Credentials {
             access_key_id: key.access_key_id.clone(),
             secret_access_key: SecretKey::new(key.secret_access_key),
@@ -343,8 +345,8 @@ async fn a_key_ends_on_its_day_and_counts_only_in_its_networks() {
     };
     let from = |network: &str| vec![network.parse().expect("a network")];
     let never = 0;
-    let ended = KeyLimits { ends_seconds: 1, networks: Vec::new(), ..KeyLimits::default() };
-    assert!(limited(ended).await.is_err_and(|error| error.contains("has expired")));
+    let expired = KeyLimits { ends_seconds: 1, networks: Vec::new(), ..KeyLimits::default() };
+    assert!(limited(expired).await.is_err_and(|error| error.contains("has expired")));
     let elsewhere =
         KeyLimits { ends_seconds: never, networks: from("192.0.2.0/24"), ..KeyLimits::default() };
     assert!(limited(elsewhere).await.is_err_and(|error| error.contains("this address")));
@@ -354,14 +356,14 @@ async fn a_key_ends_on_its_day_and_counts_only_in_its_networks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_the_others_says_who_asks() {
+async fn whoami_works_without_a_quorum() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
-    for place in [1, 2] {
-        cluster.nodes[(leader + place) % 3].kill();
+    for index in [1, 2] {
+        cluster.nodes[(leader + index) % 3].kill();
     }
     let who = cluster.client_of(leader).access().who_am_i().await;
-    assert_eq!(who.expect("it needs nobody").user, ROOT);
+    assert_eq!(who.expect("whoami needs no quorum").user, ROOT);
 }
 
 fn first_of_client_7() -> RequestId {
@@ -370,8 +372,8 @@ fn first_of_client_7() -> RequestId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_given_the_answer_to_another_users_write() {
-    let cluster = Cluster::of_one();
+async fn a_reused_request_id_does_not_return_another_users_response() {
+    let cluster = Cluster::single_node();
     let root = root(&cluster);
     let ann = add_user(&root, "ann").await;
     root.put("secret", "s3cr3t").await.expect("root may do everything");
@@ -389,11 +391,13 @@ async fn nobody_is_given_the_answer_to_another_users_write() {
     for (credentials, key) in [(&roots, "secret"), (&roots, "secret"), (&ann, "ann/1")] {
         let credentials = Some(Arc::new(credentials.signer(CLIENT_SERVICE)));
         let options = ConnectOptions { credentials, ..ConnectOptions::default() };
-        let connection = connect_store(&cluster.endpoints(), &options).await.expect("let in");
+        let connection =
+            connect_store(&cluster.endpoints(), &options).await.expect("authenticated");
         let response = connection.client.write(call_context(WAIT_MAX), put(key)).await;
         let Ok(Ok(OperationResponse::Put(response))) = response else { panic!("{response:?}") };
         previous.push(response.prev_kv.map(|pair| pair.value));
     }
-    // Root's retry is answered as the first time; under the same name ann's is another write.
+    // Root's retry gets the original response. Ann's write with the same request ID is a separate
+    // write.
     assert_eq!(previous, [Some("s3cr3t".into()), Some("s3cr3t".into()), None]);
 }

@@ -6,8 +6,8 @@ use chainfire::wait::eventually;
 
 use crate::cluster::harness::{Cluster, Load, Node, Proxy, free_address};
 
-async fn update(cluster: &Cluster, place: usize, to: SocketAddr) {
-    let name = &cluster.nodes[place].name;
+async fn update(cluster: &Cluster, index: usize, to: SocketAddr) {
+    let name = &cluster.nodes[index].name;
     let update = cluster.client().cluster().update(name, Some(to.to_string()), None);
     update.await.expect("updated");
 }
@@ -15,7 +15,7 @@ async fn update(cluster: &Cluster, place: usize, to: SocketAddr) {
 async fn started() -> Cluster {
     let mut cluster = Cluster::start(3);
     cluster.nodes.iter_mut().for_each(Node::clear_initial_cluster);
-    wait_listed(&cluster, |place| cluster.nodes[place].peer.to_string()).await;
+    wait_listed(&cluster, |index| cluster.nodes[index].peer.to_string()).await;
     cluster
 }
 
@@ -29,11 +29,14 @@ async fn wait_listed(cluster: &Cluster, peer: impl Fn(usize) -> String) {
     .await;
 }
 
-async fn all_serve(cluster: &Cluster) {
-    for place in 0..3 {
-        let client = cluster.client_of(place);
-        client.put("key", place.to_string()).await.expect("acknowledged");
-        assert_eq!(client.get("key").await.expect("read").expect("there").value, place.to_string());
+async fn check_all_serve(cluster: &Cluster) {
+    for index in 0..3 {
+        let client = cluster.client_of(index);
+        client.put("key", index.to_string()).await.expect("acknowledged");
+        assert_eq!(
+            client.get("key").await.expect("read").expect("it exists").value,
+            index.to_string()
+        );
     }
 }
 
@@ -42,49 +45,50 @@ async fn updated_members_serve_until_and_after_they_restart_at_their_new_address
     let mut cluster = started().await;
     let load = Load::start(&cluster.client(), "load/", 2);
     let new = [(); 3].map(|()| free_address());
-    for (place, to) in new.iter().enumerate() {
-        // A mistake, and its correction.
-        update(&cluster, place, free_address()).await;
-        update(&cluster, place, *to).await;
-        all_serve(&cluster).await;
+    for (index, to) in new.iter().enumerate() {
+        // Set a wrong address first, and then correct it.
+        update(&cluster, index, free_address()).await;
+        update(&cluster, index, *to).await;
+        check_all_serve(&cluster).await;
     }
     let taken = cluster.client().cluster().update("n1", Some(new[1].to_string()), None).await;
     assert!(taken.expect_err("refused").to_string().contains("(n2) is already at"));
     let first = cluster.leader().await;
-    for place in [first, (first + 2) % 3, (first + 1) % 3] {
-        cluster.nodes[place].peer = new[place];
-        cluster.nodes[place].restart();
-        all_serve(&cluster).await;
+    for index in [first, (first + 2) % 3, (first + 1) % 3] {
+        cluster.nodes[index].peer = new[index];
+        cluster.nodes[index].restart();
+        check_all_serve(&cluster).await;
     }
     let written = load.finish().await;
 
-    // The second move starts from other addresses than the first, and no state has it on disk.
+    // The second move starts from the updated addresses, and no node has flushed it to its state
+    // yet.
     let new = [(); 3].map(|()| free_address());
-    for (place, to) in new.iter().enumerate() {
-        update(&cluster, place, *to).await;
+    for (index, to) in new.iter().enumerate() {
+        update(&cluster, index, *to).await;
     }
-    all_serve(&cluster).await;
+    check_all_serve(&cluster).await;
     for (node, to) in cluster.nodes.iter_mut().zip(new) {
         node.kill();
         node.peer = to;
     }
     cluster.start_all();
-    all_serve(&cluster).await;
-    wait_listed(&cluster, |place| new[place].to_string()).await;
+    check_all_serve(&cluster).await;
+    wait_listed(&cluster, |index| new[index].to_string()).await;
     written.check(&cluster.client(), "load/").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_restart_under_other_names_for_their_addresses_are_no_copies() {
+async fn members_that_restart_with_aliases_of_their_addresses_are_not_treated_as_copies() {
     let mut cluster = started().await;
     let mut forwarded = Vec::new();
     for node in &cluster.nodes {
-        forwarded.push(Proxy::before(node.peer).await);
+        forwarded.push(Proxy::in_front_of(node.peer).await);
     }
     let named =
         Vec::from_iter(cluster.nodes.iter().map(|it| format!("localhost:{}", it.peer.port())));
     let proxied = Vec::from_iter(forwarded.iter().map(|proxy| proxy.address.to_string()));
-    // The last are wrong, and the members stay connected at the addresses that work.
+    // The last set of addresses is wrong. The members stay connected at the addresses that work.
     let wrong = Vec::from_iter((0..3).map(|_| free_address().to_string()));
     for advertised in [named, proxied, wrong] {
         for (node, address) in cluster.nodes.iter_mut().zip(&advertised) {
@@ -92,8 +96,8 @@ async fn members_that_restart_under_other_names_for_their_addresses_are_no_copie
             node.set_config(&format!("advertise_peer = {address:?}\n"));
         }
         cluster.start_all();
-        wait_listed(&cluster, |place| advertised[place].clone()).await;
-        all_serve(&cluster).await;
+        wait_listed(&cluster, |index| advertised[index].clone()).await;
+        check_all_serve(&cluster).await;
     }
 }
 
@@ -102,16 +106,16 @@ async fn a_copy_at_the_updated_address_is_refused_while_the_original_runs() {
     let mut cluster = started().await;
     let (follower, to) = ((cluster.leader().await + 1) % 3, free_address());
     update(&cluster, follower, to).await;
-    all_serve(&cluster).await;
+    check_all_serve(&cluster).await;
     let (original, directory) = (&cluster.nodes[follower], cluster.directory().join("copy"));
     original.pause();
-    crate::cluster::filled_by_hand::copy(&original.data_dir, &directory.join(&original.name));
+    crate::cluster::preseeded::copy(&original.data_dir, &directory.join(&original.name));
     original.resume();
     let mut copy = Node::new(&original.name, &directory);
     copy.peer = to;
     copy.start();
     assert_eq!(copy.wait_exit().code(), Some(14));
     assert!(copy.log().contains("keep both"), "{}", copy.log());
-    all_serve(&cluster).await;
+    check_all_serve(&cluster).await;
     assert!(cluster.nodes[follower].terminate().success());
 }

@@ -1,4 +1,4 @@
-//! Backups: saved online, looked at, restored as a new cluster, and refused when they are damaged.
+//! Backups: saving online, inspecting, restoring as a new cluster, and rejecting corrupt files.
 
 mod downloads;
 mod formats;
@@ -17,39 +17,39 @@ use crate::cluster::harness::{
 };
 use crate::cluster::join::put_all;
 
-/// How far the revision of a restored cluster is moved up.
-const BUMPED: u64 = 1_000_000_000;
+/// The amount by which a restore increases the revision.
+const REVISION_BUMP: u64 = 1_000_000_000;
 
-/// Runs a command that must succeed, and answers what it printed.
-pub fn done(arguments: &[&str]) -> String {
+/// Runs a command that must succeed, and returns its standard output.
+pub fn run_ok(arguments: &[&str]) -> String {
     let output = chainfire(arguments);
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{arguments:?}: {errors}");
-    String::from_utf8(output.stdout).expect("text")
+    String::from_utf8(output.stdout).expect("valid UTF-8")
 }
 
-/// Runs a command that must be refused with exit code 1, and answers its one line.
+/// Runs a command that must fail with exit code 1, and returns its error line.
 pub fn refused(arguments: &[&str]) -> String {
     let output = chainfire(arguments);
     assert_eq!(output.status.code(), Some(1), "{arguments:?}");
-    let errors = String::from_utf8(output.stderr).expect("text");
+    let errors = String::from_utf8(output.stderr).expect("valid UTF-8");
     let line = errors.lines().last().expect("a reason").to_owned();
     assert!(line.starts_with("chainfire: "), "{errors}");
     line
 }
 
-/// Writes a program for a node to run.
-fn program(path: &Path, script: &str) {
+/// Writes an executable script for a node to run.
+fn write_script(path: &Path, script: &str) {
     fs::write(path, script).expect("written");
     fs::set_permissions(path, fs::Permissions::from_mode(0o700)).expect("set");
 }
 
 pub fn text(path: &Path) -> &str {
-    path.to_str().expect("a path of text")
+    path.to_str().expect("a UTF-8 path")
 }
 
 #[tokio::test]
-async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved_up() {
+async fn a_backup_saved_under_load_restores_as_a_new_cluster_with_a_bumped_revision() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
     put_concurrently(
@@ -61,31 +61,32 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
     let before: Vec<KeyValue> = dump(&client).await.expect("read");
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(50).await;
-    // From a follower as well: it must hold what the leader has acknowledged.
+    // Save from a follower, which must also have every write that the leader has acknowledged.
     let leader = cluster.leader().await;
     let follower = cluster.nodes[(leader + 1) % 3].client.to_string();
     let backup = cluster.directory().join("backup.snap");
-    let saved = done(&["--endpoints", &follower, "snapshot", "save", text(&backup)]);
+    let saved = run_ok(&["--endpoints", &follower, "snapshot", "save", text(&backup)]);
     assert!(saved.contains("(ok)"), "{saved}");
     let written = load.finish().await;
     assert_eq!(written.failed, [] as [String; 0]);
-    let beside = fs::read_dir(cluster.directory()).expect("there");
-    let names = beside.map(|entry| entry.expect("there").file_name().into_string().expect("text"));
-    assert!(!names.into_iter().any(|name| name.ends_with(".part")), "nothing unfinished stays");
+    let listing = fs::read_dir(cluster.directory()).expect("it exists");
+    let names = listing
+        .map(|entry| entry.expect("it exists").file_name().into_string().expect("valid UTF-8"));
+    assert!(!names.into_iter().any(|name| name.ends_with(".part")), "a partial file remains");
 
-    let status = done(&["-o", "json", "snapshot", "status", text(&backup)]);
+    let status = run_ok(&["-o", "json", "snapshot", "status", text(&backup)]);
     let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
     assert_eq!(status["digest_ok"], true);
     let revision = status["revision"].as_u64().expect("a revision");
     let old_cluster = status["cluster_id"].as_str().expect("an id").to_owned();
     assert!(status["keys"].as_u64().expect("a number") >= 200);
 
-    // Three founders, each from the same file with the same list.
+    // Restore three initial members from the same file, with the same member list.
     let mut restored = Cluster::new(3);
     let pairs: Vec<String> =
         restored.nodes.iter().map(|node| format!("{}={}", node.name, node.peer)).collect();
     for node in &restored.nodes {
-        let made = done(&[
+        let made = run_ok(&[
             "snapshot",
             "restore",
             text(&backup),
@@ -97,10 +98,11 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
             "--initial-cluster",
             &pairs.join(","),
         ]);
-        assert!(!made.contains(&old_cluster), "it has an identity of its own: {made}");
+        assert!(!made.contains(&old_cluster), "the restored cluster must have a new ID: {made}");
         assert!(node.data_dir.join("member").is_file(), "etcd refuses the directory");
     }
-    // With another list it is another cluster's directory. It needs no list, and accepts its own.
+    // A different member list is rejected as another cluster's. The same list, or none, is
+    // accepted.
     let node = &mut restored.nodes[0];
     node.set_initial_cluster(&pairs[..2].join(","));
     node.start();
@@ -121,17 +123,20 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
         let known = written.acknowledged.get(&key);
         assert!(known.is_none_or(|(_, revision)| *revision == pair.mod_revision), "{key}");
     }
-    // The old cluster goes on as well. What it names by a revision the new one never will.
+    // The old cluster keeps running. The new cluster never reuses one of its revisions.
     let old = cluster.client().put("after", "of the old one").await.expect("put");
     let new = client.put("after", "of the new one").await.expect("put");
-    assert_eq!(new.revision, revision + BUMPED + 1, "the revision was moved up");
-    assert!(old.revision > revision && old.revision < revision + BUMPED);
+    assert_eq!(new.revision, revision + REVISION_BUMP + 1, "the revision was bumped");
+    assert!(old.revision > revision && old.revision < revision + REVISION_BUMP);
     let old_read = client.get("before/1").revision(revision).await;
     let error = old_read.expect_err("history is compacted").to_string();
-    assert!(error.contains("compacted"), "whoever watches or reads there is told: {error}");
-    let nobody =
+    assert!(
+        error.contains("compacted"),
+        "a read at an old revision must report the compaction: {error}"
+    );
+    let not_empty =
         refused(&["snapshot", "restore", text(&backup), "--data-dir", text(cluster.directory())]);
-    assert!(nobody.contains("is not empty"), "{nobody}");
+    assert!(not_empty.contains("is not empty"), "{not_empty}");
 }
 
 #[tokio::test]
@@ -152,13 +157,13 @@ async fn a_save_after_an_interrupted_one_has_the_writes_between_them() {
 
     let (backup, endpoints) = (cluster.directory().join("backup.snap"), cluster.endpoints());
     let endpoint = endpoints.split(',').nth((leader + 1) % 3).expect("there are three");
-    let summary = done(&["--endpoints", endpoint, "snapshot", "save", text(&backup)]);
+    let summary = run_ok(&["--endpoints", endpoint, "snapshot", "save", text(&backup)]);
     assert!(summary.contains("keys        2\n"), "{summary}");
     assert!(!part.exists());
 }
 
 #[tokio::test]
-async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
+async fn a_corrupt_backup_is_rejected_with_the_reason_and_creates_no_directory() {
     let cluster = Cluster::start(1);
     let client = cluster.client();
     for number in 0..50 {
@@ -166,7 +171,7 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
     }
     let backup = cluster.directory().join("backup.snap");
     let endpoint = cluster.endpoints();
-    done(&["--endpoints", &endpoint, "snapshot", "save", text(&backup)]);
+    run_ok(&["--endpoints", &endpoint, "snapshot", "save", text(&backup)]);
     let good = fs::read(&backup).expect("saved");
     let mut flipped = good.clone();
     flipped[good.len() / 2] ^= 0x10;
@@ -202,30 +207,30 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
 }
 
 #[tokio::test]
-async fn a_restore_that_keeps_revisions_goes_on_where_the_backup_was() {
-    let cluster = Cluster::of_one();
+async fn a_restore_that_keeps_revisions_continues_at_the_backups_revision() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let first = client.put("key", "first").await.expect("put");
     let last = client.put("key", "second").await.expect("put");
     let backup = cluster.directory().join("backup.snap");
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
     let mut node = Node::new("restored", cluster.directory());
     let data_dir = text(&node.data_dir).to_owned();
     let restore = ["snapshot", "restore", text(&backup), "--data-dir", &data_dir];
     let restore = [&restore[..], &["--name", "restored", "--new-cluster", "--keep-revisions"]];
-    done(&restore.concat());
+    run_ok(&restore.concat());
     node.start();
     node.wait_ready();
     let restored = Cluster::of(vec![node]);
     let client = restored.client();
     let put = client.put("other", "x").await.expect("put");
     assert_eq!(put.revision, last.revision + 1);
-    let old = client.get("key").revision(first.revision).await.expect("answered");
-    assert_eq!(old.expect("the history is there").value, b"first"[..]);
+    let old = client.get("key").revision(first.revision).await.expect("a response");
+    assert_eq!(old.expect("the history is retained").value, b"first"[..]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_cluster_that_lost_its_majority_a_new_one_is_made_with_all_that_the_survivor_held() {
+async fn a_cluster_that_lost_its_quorum_is_restored_from_the_survivors_data_directory() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     for number in 0..50 {
@@ -234,20 +239,21 @@ async fn of_a_cluster_that_lost_its_majority_a_new_one_is_made_with_all_that_the
     client.delete("key/0").await.expect("deleted");
     cluster.wait_converged().await;
     let before = dump(&client).await.expect("read");
-    let revision = client.cluster().status().await.expect("answered").revision;
+    let revision = client.cluster().status().await.expect("a response").revision;
     let survivor = cluster.nodes[0].data_dir.clone();
     let file = cluster.directory().join("survivor.snap");
     let save = ["snapshot", "save", text(&file), "--from-data-dir", text(&survivor)];
     let busy = refused(&save);
     assert!(busy.contains("in use by another process"), "{busy}");
-    // The other two burn. The survivor did not stop in order, and its state lags behind its log.
+    // The other two nodes are lost. The survivor did not shut down cleanly, so its state lags its
+    // log.
     for node in &mut cluster.nodes {
         node.kill();
     }
     let saved = chainfire(&save);
     let warned = String::from_utf8_lossy(&saved.stderr).into_owned();
     assert!(saved.status.success() && warned.contains("WARNING"), "{warned}");
-    assert!(refused(&save).contains("--force"), "an earlier file is not written over");
+    assert!(refused(&save).contains("--force"), "an existing file is not overwritten");
 
     let mut restored = Cluster::new(3);
     let initial_members = restored.nodes.iter().map(|node| format!("{}={}", node.name, node.peer));
@@ -255,8 +261,8 @@ async fn of_a_cluster_that_lost_its_majority_a_new_one_is_made_with_all_that_the
     for node in &restored.nodes {
         let (dir, name) = (text(&node.data_dir), node.name.as_str());
         let restore = ["snapshot", "restore", text(&file), "--data-dir", dir, "--name", name];
-        let founding = ["--new-cluster", "--initial-cluster", &initial_members];
-        done(&[&restore[..], &founding[..]].concat());
+        let new_cluster = ["--new-cluster", "--initial-cluster", &initial_members];
+        run_ok(&[&restore[..], &new_cluster[..]].concat());
     }
     for node in &mut restored.nodes {
         node.clear_initial_cluster();
@@ -265,21 +271,21 @@ async fn of_a_cluster_that_lost_its_majority_a_new_one_is_made_with_all_that_the
     let client = restored.client();
     assert_eq!(dump(&client).await.expect("read"), before, "with users, versions and revisions");
     let put = client.put("after", "x").await.expect("put");
-    assert_eq!(put.revision, revision + BUMPED + 1);
-    // The survivor's own directory is as it was.
+    assert_eq!(put.revision, revision + REVISION_BUMP + 1);
+    // The survivor's data directory is unchanged.
     let again = cluster.directory().join("again.snap");
     let save = ["-o", "json", "snapshot", "save", text(&again), "--from-data-dir", text(&survivor)];
-    let status: serde_json::Value = serde_json::from_str(&done(&save)).expect("JSON");
+    let status: serde_json::Value = serde_json::from_str(&run_ok(&save)).expect("JSON");
     assert_eq!(status["revision"].as_u64(), Some(revision));
 }
 
 #[tokio::test]
-async fn a_node_takes_backups_by_itself_and_each_can_be_restored() {
+async fn a_node_takes_scheduled_backups_that_can_be_restored() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
-    fs::create_dir(&directory).expect("made");
-    let (handed_on, command) = (directory.join("handed-on"), directory.join("hand-on"));
-    program(&command, &format!("#!/bin/sh\necho \"$1\" >>{}\n", text(&handed_on)));
+    fs::create_dir(&directory).expect("created");
+    let (uploaded, command) = (directory.join("handed-on"), directory.join("hand-on"));
+    write_script(&command, &format!("#!/bin/sh\necho \"$1\" >>{}\n", text(&uploaded)));
     cluster.nodes[0].set_config(&format!(
         "[backup]\nevery_seconds = 10\nkeep = 1\ndirectory = {:?}\ncommand = {:?}\n",
         text(&directory),
@@ -289,28 +295,29 @@ async fn a_node_takes_backups_by_itself_and_each_can_be_restored() {
     let client = cluster.client();
     let load = Load::start(&client, "load", 2);
     let names = || {
-        let entries =
-            fs::read_dir(&directory).expect("there").map(|entry| entry.expect("there").path());
+        let entries = fs::read_dir(&directory)
+            .expect("it exists")
+            .map(|entry| entry.expect("it exists").path());
         entries.filter(|path| path.extension().is_some_and(|it| it == "snap")).collect::<Vec<_>>()
     };
-    let taken = || fs::read_to_string(&handed_on).unwrap_or_default().lines().count();
-    eventually("there is a backup", async || (taken() == 1).then_some(())).await;
+    let taken = || fs::read_to_string(&uploaded).unwrap_or_default().lines().count();
+    eventually("a backup exists", async || (taken() == 1).then_some(())).await;
     load.wait_for_more(20).await;
-    eventually("there is another one", async || (taken() == 2 && names().len() == 1).then_some(()))
+    eventually("a second backup", async || (taken() == 2 && names().len() == 1).then_some(()))
         .await;
     load.finish().await;
-    let rehearsed = done(&["snapshot", "rehearse", text(&directory)]);
+    let rehearsed = run_ok(&["snapshot", "rehearse", text(&directory)]);
     assert!(rehearsed.contains("restored    yes"), "{rehearsed}");
-    let last = fs::read_to_string(&handed_on).expect("there");
+    let last = fs::read_to_string(&uploaded).expect("it exists");
     assert_eq!(names(), [Path::new(last.lines().last().expect("two"))]);
 }
 
 #[tokio::test]
-async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
+async fn a_sealed_backup_opens_only_with_its_clusters_key_file() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
-    fs::create_dir(&directory).expect("made");
-    // Taken before sealing was switched on; it counts among those that are kept.
+    fs::create_dir(&directory).expect("created");
+    // This backup predates sealing. It still counts toward `keep`.
     let old = directory.join(format!("{}-20200101T000000Z.snap", cluster.nodes[0].name));
     fs::write(&old, "an old one").expect("written");
     let config = format!(
@@ -319,9 +326,9 @@ async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
     );
     cluster.nodes[0].set_config(&config);
     cluster.start_all();
-    let sealed = eventually("there is a backup", async || {
+    let sealed = eventually("a backup exists", async || {
         let mut entries =
-            fs::read_dir(&directory).expect("there").map(|it| it.expect("there").path());
+            fs::read_dir(&directory).expect("it exists").map(|it| it.expect("it exists").path());
         entries.find(|path| path.extension().is_some_and(|it| it == "sealed"))
     })
     .await;
@@ -332,7 +339,7 @@ async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
             .map(str::to_owned)
     };
     let other = cluster.directory().join("other");
-    done(&["keygen", "--out", text(&other)]);
+    run_ok(&["keygen", "--out", text(&other)]);
     let wrong = unseal(&other.join("cluster-key.toml"));
     let line = refused(&wrong.each_ref().map(String::as_str));
     assert!(line.contains("sealed by another cluster") && !opened.exists(), "{line}");
@@ -343,28 +350,32 @@ async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
         assert!(refused(&command).contains("is a sealed backup; give its cluster's key file"));
         let line = refused(&[&command[..], &["--cluster-key", &wrong[5]]].concat());
         assert!(line.contains("sealed by another cluster") && !restored.exists(), "{line}");
-        done(&[&command[..], &["--cluster-key", text(cluster_key_file())]].concat());
+        run_ok(&[&command[..], &["--cluster-key", text(cluster_key_file())]].concat());
     }
-    done(&["snapshot", "rehearse", text(&directory), "--cluster-key", text(cluster_key_file())]);
-    assert_eq!(fs::read_dir(&directory).expect("there").count(), 1, "nothing decrypted stays");
+    run_ok(&["snapshot", "rehearse", text(&directory), "--cluster-key", text(cluster_key_file())]);
+    assert_eq!(
+        fs::read_dir(&directory).expect("it exists").count(),
+        1,
+        "no decrypted file remains"
+    );
     let right = unseal(cluster_key_file());
-    assert!(done(&right.each_ref().map(String::as_str)).contains("(ok)"));
-    let mode = fs::metadata(&opened).expect("there").permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "it holds everything in the clear");
-    assert!(done(&["snapshot", "rehearse", text(&opened)]).contains("restored    yes"));
+    assert!(run_ok(&right.each_ref().map(String::as_str)).contains("(ok)"));
+    let mode = fs::metadata(&opened).expect("it exists").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600, "the file is not encrypted");
+    assert!(run_ok(&["snapshot", "rehearse", text(&opened)]).contains("restored    yes"));
 }
 
 #[tokio::test]
-async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
+async fn a_corrupt_snapshot_file_is_not_used_for_a_backup() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
-    fs::create_dir(&directory).expect("made");
+    fs::create_dir(&directory).expect("created");
     cluster.nodes[0]
         .set_config(&format!("[backup]\nevery_seconds = 10\ndirectory = {:?}\n", text(&directory)));
     cluster.start_all();
-    let taken = || fs::read_dir(&directory).expect("there").count();
+    let taken = || fs::read_dir(&directory).expect("it exists").count();
     cluster.nodes[0].wait_logged("a backup was taken").await;
-    done(&[
+    run_ok(&[
         "--endpoints",
         &cluster.endpoints(),
         "snapshot",
@@ -372,7 +383,7 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
         text(&cluster.directory().join("saved")),
     ]);
     let files =
-        || fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("there").count();
+        || fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("it exists").count();
     assert_eq!(files(), 0, "neither a backup nor a save needs a file on the node");
     let client = cluster.client();
     let write_file = async || {
@@ -384,9 +395,9 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
             .filter(|it| matches!(it, chainfire::client::SnapshotOpened::Ready(_)))
     };
     eventually("a snapshot file", write_file).await;
-    let snapshots = fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("there");
+    let snapshots = fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("it exists");
     for snapshot in snapshots {
-        let path = snapshot.expect("there").path();
+        let path = snapshot.expect("it exists").path();
         let mut bytes = fs::read(&path).expect("read");
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
@@ -397,60 +408,60 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
     let count = || cluster.nodes[0].log().matches("a backup was taken").count();
     eventually("a backup of a new snapshot", async || (count() == 2).then_some(())).await;
     assert_eq!(taken(), 2);
-    for backup in fs::read_dir(&directory).expect("there") {
-        done(&["snapshot", "rehearse", text(&backup.expect("there").path())]);
+    for backup in fs::read_dir(&directory).expect("it exists") {
+        run_ok(&["snapshot", "rehearse", text(&backup.expect("it exists").path())]);
     }
 }
 
 #[tokio::test]
-async fn a_backup_that_was_not_handed_on_is_handed_on_again_and_nothing_unfinished_stays() {
+async fn a_failed_backup_command_is_retried_and_unfinished_files_are_removed() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
-    fs::create_dir(&directory).expect("made");
+    fs::create_dir(&directory).expect("created");
     let unfinished = format!("{}-20200101T000000Z.unfinished", cluster.nodes[0].name);
     let unfinished = directory.join(unfinished);
     fs::write(&unfinished, "what a crash left").expect("written");
-    let (asked, command) = (directory.join("asked"), directory.join("hand-on"));
-    // It fails the first time.
-    let asked_name = text(&asked);
+    let (calls, command) = (directory.join("asked"), directory.join("hand-on"));
+    // The script fails on its first run.
+    let calls_path = text(&calls);
     let script =
-        format!("#!/bin/sh\necho \"$1\" >>{asked_name}\n[ $(wc -l <{asked_name}) -gt 1 ]\n");
-    program(&command, &script);
+        format!("#!/bin/sh\necho \"$1\" >>{calls_path}\n[ $(wc -l <{calls_path}) -gt 1 ]\n");
+    write_script(&command, &script);
     cluster.nodes[0].set_config(&format!(
         "[backup]\nevery_seconds = 10\ndirectory = {:?}\ncommand = {:?}\n",
         text(&directory),
         text(&command)
     ));
     cluster.start_all();
-    let asked = eventually("the command was run again", async || {
-        let asked = fs::read_to_string(&asked).unwrap_or_default();
-        (asked.lines().count() > 1).then_some(asked)
+    let calls = eventually("the command was run again", async || {
+        let calls = fs::read_to_string(&calls).unwrap_or_default();
+        (calls.lines().count() > 1).then_some(calls)
     })
     .await;
-    let asked: Vec<&str> = asked.lines().collect();
-    assert_eq!(asked[0], asked[1]);
+    let calls: Vec<&str> = calls.lines().collect();
+    assert_eq!(calls[0], calls[1]);
     assert!(!unfinished.exists());
 }
 
 /// The second file copies a partly filled chunk of the first, so a full export has other chunks.
 #[tokio::test]
-async fn a_backup_that_was_built_upon_an_earlier_one_passes_its_rehearsal() {
+async fn a_backup_that_reuses_an_earlier_snapshot_passes_its_rehearsal() {
     let cluster = Cluster::start(1);
     for name in ["first", "second"] {
         cluster.client().put(name, vec![7; 170_000]).await.expect("put");
         let file = cluster.directory().join(name);
-        done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
-        assert!(done(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
+        run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+        assert!(run_ok(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
     }
 }
 
 #[tokio::test]
 async fn a_rehearsal_chooses_by_the_date_in_the_name_and_prints_it() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (saved, directory) = (cluster.directory().join("saved"), cluster.directory().join("all"));
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
     let good = fs::read(&saved).expect("saved");
-    fs::create_dir(&directory).expect("made");
+    fs::create_dir(&directory).expect("created");
     let write = |name, bytes| fs::write(directory.join(name), bytes).expect("written");
     let (newest, postdated) = ("a-1-20200102T000000Z.snap", "a-1-29990101T000000Z.snap");
     write(newest, &good[..good.len() / 2]);
@@ -460,41 +471,41 @@ async fn a_rehearsal_chooses_by_the_date_in_the_name_and_prints_it() {
     let rehearse = ["snapshot", "rehearse", text(&directory)];
     assert!(refused(&rehearse).contains(newest));
     write(newest, &good);
-    assert!(done(&rehearse).lines().next().is_some_and(|line| line.ends_with(newest)));
+    assert!(run_ok(&rehearse).lines().next().is_some_and(|line| line.ends_with(newest)));
     write(postdated, &good[..good.len() / 2]);
     assert!(refused(&rehearse).contains(postdated));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_an_unfinished_compaction_passes_its_rehearsal() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     // Values that do not compress, and that only the history keeps.
     put_all(&cluster.client(), 20, 10_000).await;
     put_all(&cluster.client(), 20, 1).await;
     let [saved, restored, again] =
         ["saved", "restored", "again"].map(|it| cluster.directory().join(it));
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
     // This compacts all history, and removes none of it.
-    done(&["snapshot", "restore", text(&saved), "--new-cluster", "--data-dir", text(&restored)]);
+    run_ok(&["snapshot", "restore", text(&saved), "--new-cluster", "--data-dir", text(&restored)]);
     for _ in 0..5 {
-        done(&["snapshot", "save", text(&again), "--from-data-dir", text(&restored)]);
+        run_ok(&["snapshot", "save", text(&again), "--from-data-dir", text(&restored)]);
         assert!(fs::metadata(&again).expect("saved").len() > 200_000, "history was removed");
-        done(&["snapshot", "rehearse", text(&again)]);
+        run_ok(&["snapshot", "rehearse", text(&again)]);
         fs::remove_file(&again).expect("removed");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rehearsal_names_an_older_backup_with_a_higher_revision() {
-    let (lost, empty) = (Cluster::of_one(), Cluster::of_one());
+    let (lost, empty) = (Cluster::single_node(), Cluster::single_node());
     put_all(&lost.client(), 3, 10).await;
     let directory = tempfile::tempdir().expect("a directory");
     let warnings_after = |cluster: &Cluster, name: &str| {
         let file = directory.path().join(name);
-        done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+        run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
         let output = chainfire(&["snapshot", "rehearse", text(directory.path())]);
         assert!(output.status.success());
-        String::from_utf8(output.stderr).expect("text")
+        String::from_utf8(output.stderr).expect("valid UTF-8")
     };
     assert!(!warnings_after(&lost, "a-20200101T000000Z.snap").contains("higher revision"));
     let warnings = warnings_after(&empty, "a-20200102T000000Z.snap");
@@ -502,7 +513,7 @@ async fn a_rehearsal_names_an_older_backup_with_a_higher_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
+async fn an_interrupted_streaming_save_restarts_from_a_file() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 1048576\n");
     cluster.start_all();
@@ -524,7 +535,7 @@ async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
         let files = fs::read_dir(cluster.directory()).expect("listed").flatten();
         files.filter(|it| it.path().extension().is_some_and(|it| it == "part")).count()
     };
-    eventually("the stream has begun", async || (parts(&cluster) == 1).then_some(())).await;
+    eventually("the stream has started", async || (parts(&cluster) == 1).then_some(())).await;
     cluster.nodes[0].kill();
     cluster.nodes[0].set_config("");
     cluster.nodes[0].restart();
@@ -532,7 +543,7 @@ async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
     let errors = String::from_utf8_lossy(&saved.stderr);
     assert!(saved.status.success() && errors.contains("starting again from a file"), "{errors}");
     assert_eq!(parts(&cluster), 0);
-    assert!(done(&["snapshot", "rehearse", text(&file)]).contains("keys        16"));
+    assert!(run_ok(&["snapshot", "rehearse", text(&file)]).contains("keys        16"));
 }
 
 #[tokio::test]
@@ -542,7 +553,7 @@ async fn a_save_succeeds_when_the_rate_limit_delays_each_piece_beyond_one_attemp
     cluster.start_all();
     crate::cluster::etcd_streams::fill(&cluster.client(), 3, 500_000).await;
     let file = cluster.directory().join("backup.snap");
-    let summary = done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    let summary = run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
     assert!(summary.contains("keys        3\n"), "{summary}");
 }
 
@@ -559,7 +570,7 @@ async fn the_rate_limit_counts_the_compressed_size_of_a_save() {
     let saved = chainfire(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
     let errors = String::from_utf8_lossy(&saved.stderr);
     assert!(saved.status.success() && !errors.contains("starting again"), "{errors}");
-    assert!(done(&["snapshot", "status", text(&file)]).contains("keys        5\n"));
+    assert!(run_ok(&["snapshot", "status", text(&file)]).contains("keys        5\n"));
 }
 
 #[tokio::test]
@@ -570,13 +581,13 @@ async fn the_join_command_after_a_restore_omits_removed_members() {
     let [file, data_dir] = ["backup.snap", "restored"].map(|name| cluster.directory().join(name));
     let endpoint = leader.client.to_string();
     eventually("every member has published its address", async || {
-        let list = done(&["--endpoints", &endpoint, "member", "list"]);
+        let list = run_ok(&["--endpoints", &endpoint, "member", "list"]);
         cluster.nodes.iter().all(|node| list.contains(&node.client.to_string())).then_some(())
     })
     .await;
-    done(&["--endpoints", &endpoint, "member", "remove", &removed.name]);
-    done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
-    let command = done(&["snapshot", "restore", text(&file), "--data-dir", text(&data_dir)]);
+    run_ok(&["--endpoints", &endpoint, "member", "remove", &removed.name]);
+    run_ok(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    let command = run_ok(&["snapshot", "restore", text(&file), "--data-dir", text(&data_dir)]);
     let listed = [leader, follower, removed].map(|node| command.contains(&node.client.to_string()));
     assert_eq!(listed, [true, true, false], "{command}");
 }

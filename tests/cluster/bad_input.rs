@@ -1,4 +1,5 @@
-//! What is wrong, hostile or too large: a clear line for whoever sent it, and nobody else notices.
+//! Invalid, hostile or oversized input: the sender gets a clear error, and other clients are
+//! unaffected.
 
 mod endless;
 
@@ -14,11 +15,11 @@ use rand::{Rng as _, RngExt as _, SeedableRng};
 
 use crate::cluster::harness::{Cluster, Load, Node, chainfire, chainfire_with_input};
 
-/// What a node may grow by while it is fed rubbish: its ordinary buffers, and nothing that an
-/// announced length decides.
+/// The most that a node's memory may grow while it receives garbage. This covers its ordinary
+/// buffers, but no allocation whose size comes from a length prefix.
 const GROWTH_BYTES_MAX: u64 = 96 * 1024 * 1024;
 
-/// The one line of a refused command.
+/// Checks the exit code of a failed command, and returns its single error line.
 fn refusal(output: &Output, code: i32) -> String {
     let line = String::from_utf8_lossy(&output.stderr).trim_end().to_owned();
     assert_eq!(output.status.code(), Some(code), "{line}");
@@ -27,7 +28,7 @@ fn refusal(output: &Output, code: i32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_is_refused_with_its_limit_and_nothing_is_applied() {
+async fn an_oversized_request_is_rejected_with_its_limit_and_nothing_is_applied() {
     let cluster = Cluster::start(1);
     let client = cluster.client();
     let revision = client.put("before", "x").await.expect("acknowledged").revision;
@@ -51,11 +52,11 @@ async fn what_is_too_large_is_refused_with_its_limit_and_nothing_is_applied() {
     assert!(depth.contains("nested"), "{depth}");
     client.put("", "v").await.expect_err("an empty key");
     let exact = client.put(vec![b'k'; 1_974], "v").await.expect("exactly the limit is allowed");
-    assert_eq!(exact.revision, revision + 1, "nothing of the refused was applied");
+    assert_eq!(exact.revision, revision + 1, "no rejected request was applied");
 }
 
 #[test]
-fn the_command_line_says_what_is_wrong_in_one_line() {
+fn the_command_line_reports_each_error_in_one_line() {
     let cluster = Cluster::start(1);
     let endpoints = cluster.endpoints();
     let run = |arguments: &[&str]| {
@@ -70,32 +71,32 @@ fn the_command_line_says_what_is_wrong_in_one_line() {
     refusal(&run(&["get", "k", "--rev", "-1"]), 2);
     let future = refusal(&run(&["get", "k", "--rev", "999"]), 1);
     assert!(future.contains("999"), "{future}");
-    let nobody = chainfire(&["--endpoints", "127.0.0.1:1", "--timeout", "1s", "get", "k"]);
-    let line = refusal(&nobody, 1);
+    let unreachable = chainfire(&["--endpoints", "127.0.0.1:1", "--timeout", "1s", "get", "k"]);
+    let line = refusal(&unreachable, 1);
     assert!(line.contains("127.0.0.1:1"), "{line}");
     let garbage = ["--endpoints", &endpoints, "txn"];
     refusal(&chainfire_with_input(&garbage, b"\xff\xfe nonsense\n\n\n\n"), 2);
     let import = ["--endpoints", &endpoints, "import"];
     let imported = chainfire_with_input(&import, b"{\"key\":\"!\"}\n");
     assert_eq!(imported.status.code(), Some(1));
-    // Below the line that says how far it came.
-    let said = String::from_utf8_lossy(&imported.stderr).into_owned();
-    let line = said.lines().last().expect("a refusal says why");
-    assert!(line.contains("line 1"), "it names the line: {line}");
+    // The error follows the progress line.
+    let stderr_text = String::from_utf8_lossy(&imported.stderr).into_owned();
+    let line = stderr_text.lines().last().expect("an error line");
+    assert!(line.contains("line 1"), "the error must name the line: {line}");
 }
 
-/// Starts a node that must refuse to start, and gives the last line it said.
+/// Starts a node that must fail to start, and returns the last line of its log.
 fn serve_refusal(node: &mut Node, code: i32) -> String {
     node.start();
     let status = node.wait_exit();
     let log = node.log();
     assert_eq!(status.code(), Some(code), "{log}");
     assert!(!log.contains("panicked"), "{log}");
-    log.lines().last().expect("a refusal says why").to_owned()
+    log.lines().last().expect("an error line").to_owned()
 }
 
 #[test]
-fn a_wrong_configuration_is_refused_with_what_to_change() {
+fn an_invalid_configuration_is_rejected_with_what_to_change() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let cases = [
         ("nme = 'x'\n", "nme"),
@@ -115,7 +116,7 @@ fn a_wrong_configuration_is_refused_with_what_to_change() {
 }
 
 #[test]
-fn a_port_in_use_and_a_directory_that_cannot_be_are_refused() {
+fn a_port_in_use_and_an_unusable_data_directory_are_rejected() {
     let cluster = Cluster::start(1);
     let directory = cluster.directory().join("other");
     fs::create_dir(&directory).expect("writable");
@@ -132,11 +133,11 @@ fn a_port_in_use_and_a_directory_that_cannot_be_are_refused() {
     assert!(line.contains("a-file"), "{line}");
 }
 
-/// Sends bytes and reads until the node hangs up or patience ends; answers whether it hung up.
-fn hangs_up_on(address: SocketAddr, bytes: &[u8]) -> bool {
-    let mut stream = TcpStream::connect(address).expect("the listener is there");
+/// Sends `bytes` and reads until the connection closes or times out. Returns whether it closed.
+fn closes_connection_after(address: SocketAddr, bytes: &[u8]) -> bool {
+    let mut stream = TcpStream::connect(address).expect("the listener accepts connections");
     stream.set_read_timeout(Some(WAIT_MAX)).expect("a timeout is allowed");
-    // The node may hang up while we are still sending.
+    // The node may close the connection during the write.
     let _ = stream.write_all(bytes);
     let mut sink = Vec::new();
     match stream.read_to_end(&mut sink) {
@@ -154,7 +155,7 @@ fn private_bytes(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rubbish_on_every_port_disturbs_nobody() {
+async fn garbage_on_every_port_does_not_affect_other_clients() {
     const SEED: u64 = 4601;
     println!("seed {SEED}");
     let cluster = Cluster::start(3);
@@ -172,14 +173,18 @@ async fn rubbish_on_every_port_disturbs_nobody() {
             for _ in 0..50 {
                 let mut bytes = vec![0; random.random_range(1..4_096)];
                 random.fill_bytes(&mut bytes);
-                assert!(hangs_up_on(address, &bytes), "{address} still listens to rubbish");
+                assert!(
+                    closes_connection_after(address, &bytes),
+                    "{address} kept the connection open after garbage"
+                );
                 rounds += 1;
             }
-            // Frames that announce 4 GiB, in either byte order, and send next to nothing.
+            // Send length prefixes of up to 4 GiB, in both byte orders, followed by only a few
+            // bytes.
             for length in [[0xFF; 4], [0xFF, 0xFF, 0xFF, 0x7F], [0, 0, 0, 0xFF]] {
                 let mut bytes = length.to_vec();
                 bytes.extend([7; 64]);
-                assert!(hangs_up_on(address, &bytes));
+                assert!(closes_connection_after(address, &bytes));
             }
         }
         rounds
@@ -192,11 +197,11 @@ async fn rubbish_on_every_port_disturbs_nobody() {
     assert_eq!(written.failed, Vec::<String>::new());
     assert!(written.unknown.is_empty(), "{:?}", written.unknown);
     written.check(&client, "load").await;
-    assert_eq!(cluster.leader().await, leader, "nobody noticed");
+    assert_eq!(cluster.leader().await, leader, "the leader is unchanged");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_say_nothing_are_closed_and_take_no_place() {
+async fn silent_connections_are_closed_and_do_not_block_clients() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[limits]\nhandshake_timeout_ms = 500\n");
     cluster.start_all();
@@ -205,7 +210,7 @@ async fn connections_that_say_nothing_are_closed_and_take_no_place() {
         .into_iter()
         .cycle()
         .take(100)
-        .map(|address| TcpStream::connect(address).expect("the listener is there"))
+        .map(|address| TcpStream::connect(address).expect("the listener accepts connections"))
         .collect();
     cluster.client().put("key", "value").await.expect("others are served meanwhile");
     tokio::task::block_in_place(|| {
@@ -217,15 +222,15 @@ async fn connections_that_say_nothing_are_closed_and_take_no_place() {
             assert!(ended.is_ok() || ended.is_err_and(|error| error.kind() == reset));
         }
     });
-    cluster.client().put("key", "value").await.expect("and afterwards");
+    cluster.client().put("key", "value").await.expect("clients are still served");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_absurd_deadline_is_no_trouble() {
+async fn extreme_deadlines_do_not_crash_the_node() {
     let cluster = Cluster::start(1);
     let client = cluster.client();
     for timeout in [Duration::from_secs(u64::from(u32::MAX)), Duration::from_nanos(1)] {
-        // Too short to be done is allowed to fail; a panic of the node is not.
+        // The request may time out, but the node must not panic.
         let _ = client.put("key", "value").timeout(timeout).await;
     }
     client.put("key", "value").await.expect("the node still serves");

@@ -4,11 +4,11 @@ use chainfire::types::JoinTarget;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::refused;
-use crate::cluster::distances::behind_proxies;
 use crate::cluster::harness::{Cluster, Link, chainfire, free_address};
+use crate::cluster::slow_links::behind_proxies;
 
 /// Waits until one run of `doctor` has all these findings, each as `level: found`.
-pub(crate) async fn wait_found(endpoints: &str, expected: &[&str]) {
+pub(crate) async fn wait_for_findings(endpoints: &str, expected: &[&str]) {
     eventually(&expected.join(", "), async || {
         let output = chainfire(&["--endpoints", endpoints, "--timeout=2s", "-o", "json", "doctor"]);
         let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -24,17 +24,17 @@ pub(crate) async fn wait_found(endpoints: &str, expected: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_of_different_clusters_fail() {
-    let (one, other) = (Cluster::of_one(), Cluster::of_one());
+    let (one, other) = (Cluster::single_node(), Cluster::single_node());
     let found = format!("failed: n1 ({}) belongs to another cluster", other.endpoints());
-    wait_found(&format!("{},{}", one.endpoints(), other.endpoints()), &[&found]).await;
+    wait_for_findings(&format!("{},{}", one.endpoints(), other.endpoints()), &[&found]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_cut_off_announced_or_waiting_are_named() {
+async fn partitioned_announced_and_waiting_members_are_reported() {
     let (mut cluster, proxies) = behind_proxies(Link::Open).await;
     let endpoints = cluster.endpoints();
     let healthy = ["ok: 3 of 3 voters reachable", "warning: none are scheduled"];
-    wait_found(&endpoints, &healthy).await;
+    wait_for_findings(&endpoints, &healthy).await;
     let absent = free_address().to_string();
     cluster.client().cluster().expect(&absent, JoinTarget::Voter).await.expect("announced");
     let waiting = cluster.add_joining("n5");
@@ -49,26 +49,26 @@ async fn members_that_are_cut_off_announced_or_waiting_are_named() {
         "warning: n5 is joining (waiting)",
         "warning: 2 of 3 voters reachable",
     ];
-    wait_found(&endpoints, &expected).await;
+    wait_for_findings(&endpoints, &expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_whose_known_members_have_left_is_named() {
+async fn a_removed_node_whose_known_members_have_left_is_reported() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     cluster.nodes[0].kill();
     cluster.client().cluster().remove("n1").await.expect("removed");
     let new = cluster.join("n4");
-    for place in [1, 2] {
-        let name = &cluster.nodes[place].name;
+    for index in [1, 2] {
+        let name = &cluster.nodes[index].name;
         cluster.client_of(new).cluster().remove(name).await.expect("removed");
-        cluster.nodes[place].kill();
+        cluster.nodes[index].kill();
     }
     cluster.nodes[0].start();
     let (removed, current) = (cluster.nodes[0].client, cluster.nodes[new].client);
     let found = format!("failed: n1 ({removed}) is running, but node 1 is not a member");
-    wait_found(&format!("{removed},{current}"), &[&found, "ok: 1 of 1 voters"]).await;
+    wait_for_findings(&format!("{removed},{current}"), &[&found, "ok: 1 of 1 voters"]).await;
     cluster.nodes[0].wait_logged("or this node was removed").await;
 }
 
@@ -79,12 +79,12 @@ async fn missing_backups_are_reported_while_a_member_is_down() {
     cluster.wait_converged().await;
     cluster.nodes[0].kill();
     let found = "warning: none are scheduled on the members that respond";
-    wait_found(&cluster.endpoints(), &[found]).await;
+    wait_for_findings(&cluster.endpoints(), &[found]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_the_cluster_of_each_endpoint_when_they_differ() {
-    let (one, other) = (Cluster::of_one(), Cluster::of_one());
+    let (one, other) = (Cluster::single_node(), Cluster::single_node());
     let endpoints = [one.endpoints(), other.endpoints()];
     eventually("both clusters are named", async || {
         let line = refused(&["--endpoints", &endpoints.join(","), "status"]);
@@ -95,9 +95,9 @@ async fn status_names_the_cluster_of_each_endpoint_when_they_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_not_at_their_updated_addresses_are_named() {
+async fn members_that_are_not_at_their_updated_addresses_are_reported() {
     let cluster = Cluster::start(3);
-    wait_found(&cluster.endpoints(), &["ok: 3 of 3 voters"]).await;
+    wait_for_findings(&cluster.endpoints(), &["ok: 3 of 3 voters"]).await;
     for node in &cluster.nodes {
         let update = async |to: String| {
             let members = cluster.client().cluster();
@@ -108,7 +108,7 @@ async fn members_that_are_not_at_their_updated_addresses_are_named() {
         };
         update(free_address().to_string()).await;
         let finding = format!("warning: {} does not respond at its listed peer", node.name);
-        wait_found(&cluster.endpoints(), &[&finding]).await;
+        wait_for_findings(&cluster.endpoints(), &[&finding]).await;
         update(node.peer.to_string()).await;
     }
     eventually("no warning", async || {

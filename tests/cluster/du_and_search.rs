@@ -1,4 +1,4 @@
-//! `du` and `search`, and what `key list` says of a key that nobody has used.
+//! `du` and `search`, and how `key list` shows an unused access key.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::cluster::harness::{Cluster, chainfire};
 fn run(cluster: &Cluster, arguments: &[&str]) -> (String, String) {
     let output = chainfire(&[&["--endpoints", &cluster.endpoints()], arguments].concat());
     assert!(output.status.success(), "{arguments:?}: {output:?}");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
+    let text = |bytes| String::from_utf8(bytes).expect("valid UTF-8");
     (text(output.stdout), text(output.stderr))
 }
 
@@ -26,13 +26,13 @@ fn json(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
 }
 
 fn decoded(field: &Value) -> String {
-    String::from_utf8(STANDARD.decode(field.as_str().expect("a text")).expect("base64"))
-        .expect("text")
+    String::from_utf8(STANDARD.decode(field.as_str().expect("a string")).expect("base64"))
+        .expect("valid UTF-8")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_agree_with_a_model_over_many_pages_at_an_earlier_revision() {
-    let cluster = Cluster::of_one();
+async fn du_and_search_agree_with_a_model_over_many_pages_at_an_earlier_revision() {
+    let cluster = Cluster::single_node();
     let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(11));
     let (mut model, mut revision) = (BTreeMap::new(), 0);
     for batch in 0..25 {
@@ -75,13 +75,13 @@ async fn both_agree_with_a_model_over_many_pages_at_an_earlier_revision() {
     assert!(json(&cluster, &["search", "ABC"]).is_empty());
     assert!(json(&cluster, &["search", "abc", "--in", "keys"]).is_empty());
     assert!(json(&cluster, &["search", "later", "--in", "values"]).is_empty());
-    let (keys, said) = run(&cluster, &["search", "e1", "--prefix", "/d2/", "--limit", "3"]);
-    assert!(keys.lines().count() == 3 && said.contains("stopped by --limit"), "{keys}{said}");
+    let (keys, stderr) = run(&cluster, &["search", "e1", "--prefix", "/d2/", "--limit", "3"]);
+    assert!(keys.lines().count() == 3 && stderr.contains("stopped by --limit"), "{keys}{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_is_escaped_and_fits_80_columns() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let long = format!("first\n{}needle{}", "語".repeat(500), "\x1b".repeat(500));
     client.put("a\x1b[2J/k ", long).await.expect("put");
@@ -104,7 +104,7 @@ async fn text_is_escaped_and_fits_80_columns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_sees_what_its_roles_may_read_and_its_key_is_unused_until_then() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let file = cluster.directory().join("ann.toml").display().to_string();
     for key in ["app/a/1", "app/b/1", "app/b/2", "drop/1", "one", "one/more"] {
         cluster.client().put(key, "text").await.expect("put");
@@ -128,10 +128,10 @@ async fn a_user_sees_what_its_roles_may_read_and_its_key_is_unused_until_then() 
     };
     assert!(is_unused());
 
-    let (found, said) = run(&cluster, &["--credentials", &file, "search", "text"]);
+    let (found, stderr) = run(&cluster, &["--credentials", &file, "search", "text"]);
     let keys: Vec<_> = found.lines().filter(|line| !line.starts_with(' ')).collect();
     assert_eq!(keys, ["app/b/1", "app/b/2", "one"]);
-    assert!(said.contains("only the keys that you may read"), "{said}");
+    assert!(stderr.contains("only the keys that you may read"), "{stderr}");
     let total = json(&cluster, &["--credentials", &file, "du", "app/"]).pop().expect("a total");
     assert!(total["keys"] == 2 && total["partial"] == true, "{total}");
     let endpoints = cluster.endpoints();

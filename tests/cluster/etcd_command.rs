@@ -14,7 +14,7 @@ use tonic::Code;
 
 use crate::cluster::etcd_limits::put;
 use crate::cluster::harness::{chainfire, free_address};
-use crate::cluster::trouble::grpc::Etcd;
+use crate::cluster::stream_faults::grpc::Etcd;
 use crate::support::launch::{PROGRAM, Process};
 
 struct Member {
@@ -71,15 +71,15 @@ async fn a_single_node_is_open_on_loopback_until_auth_enable_and_stays_closed_af
         put(&etcd, "k", 1).await.expect_err("closed").message(),
         "etcdserver: user name is empty"
     );
-    put(&etcd.log_in("root", "secret").await, "k", 1).await.expect("root may");
+    put(&etcd.log_in("root", "secret").await, "k", 1).await.expect("root has permission");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
     let directory = tempfile::tempdir().expect("a directory");
     let (first, second) = (Member::new("a"), Member::new("b"));
-    let founder = first.start(directory.path(), "");
-    founder.wait_ready();
+    let initial_member = first.start(directory.path(), "");
+    initial_member.wait_ready();
     let etcd = Etcd::anonymous(first.clients[0]).await;
     put(&etcd, "before", 1).await.expect("put");
     let add =
@@ -91,7 +91,7 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
     assert_eq!(
         second.start(directory.path(), &flags).wait_exit().code(),
         Some(2),
-        "neither a key file nor trust"
+        "neither --cluster-key nor --trust-network was given"
     );
 
     let joiner =
@@ -105,9 +105,12 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
             joined.call("/etcdserverpb.Cluster/MemberList", request).await.ok()?;
         listed.members.into_iter().find(|member| member.name == "b" && !member.is_learner)
     };
-    assert_eq!(eventually("it votes", votes).await.id, added.member.expect("one").id);
+    assert_eq!(
+        eventually("the member is a voter", votes).await.id,
+        added.member.expect("present").id
+    );
     let credentials = directory.path().join("a.etcd/root-credentials.toml");
-    let (peer, credentials) = (second.peer.to_string(), credentials.to_str().expect("text"));
+    let (peer, credentials) = (second.peer.to_string(), credentials.to_str().expect("valid UTF-8"));
     let read = chainfire(&["--endpoints", &peer, "--credentials", credentials, "get", "before"]);
     assert!(read.status.success() && read.stdout.starts_with(b"before"), "{read:?}");
 }
@@ -116,7 +119,7 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
 fn etcds_data_is_not_taken_over_when_it_is_incomplete_or_was_imported() {
     let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
     let data = directory.path().join("a.etcd");
-    fs::create_dir_all(data.join("member/snap")).expect("made");
+    fs::create_dir_all(data.join("member/snap")).expect("created");
     let refusal = |code| {
         assert_eq!(member.start(directory.path(), "").wait_exit().code(), Some(code));
         let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
@@ -139,9 +142,9 @@ async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_se
     process.wait_ready();
     put(&Etcd::anonymous(member.clients[0]).await, "k", 1).await.expect("put");
     drop(process);
-    // What etcd makes of a directory of an earlier release.
+    // Simulate what etcd does to the data directory of an earlier release.
     fs::remove_file(&guard).expect("a regular file");
-    fs::create_dir_all(guard.join("wal")).expect("made");
+    fs::create_dir_all(guard.join("wal")).expect("created");
 
     let mut process = member.start(directory.path(), "");
     process.wait_ready();
@@ -177,15 +180,15 @@ async fn candidates_without_a_lease_get_one_each_and_only_one_leads() {
     assert!(first.lease != 0 && first.key == format!("e/{:x}", first.lease), "{first:?}");
     let mut second = std::pin::pin!(campaign());
     tokio::select! {
-        second = &mut second => panic!("two lead: {second:?}"),
-        () = eventually("it waits", async || (queue().await.len() == 2).then_some(())) => {}
+        second = &mut second => panic!("two candidates were elected: {second:?}"),
+        () = eventually("two candidates", async || (queue().await.len() == 2).then_some(())) => {}
     }
 
     let leader = Some(LeaderKey { lease: 0, ..first.clone() });
     let proclaim = ProclaimRequest { leader, value: "v".into() };
     let path = "/v3electionpb.Election/Proclaim";
-    etcd.call::<_, ProclaimResponse>(path, proclaim).await.expect("it leads");
-    let lease = queue().await.iter().find(|pair| pair.key == first.key).expect("there").lease;
+    etcd.call::<_, ProclaimResponse>(path, proclaim).await.expect("leadership is held");
+    let lease = queue().await.iter().find(|pair| pair.key == first.key).expect("it exists").lease;
     let revoke = LeaseRevokeRequest { id: lease };
     let path = "/etcdserverpb.Lease/LeaseRevoke";
     etcd.call::<_, LeaseRevokeResponse>(path, revoke).await.expect("the key still has a lease");
@@ -212,6 +215,6 @@ async fn members_on_a_trusted_network_need_no_key_file_and_see_a_new_password_at
     let enable = "/etcdserverpb.Auth/AuthEnable";
     clients[1].call::<_, AuthEnableResponse>(enable, AuthEnableRequest {}).await.expect("enabled");
     for client in clients {
-        put(&client.log_in("root", "secret").await, "k", 1).await.expect("root may");
+        put(&client.log_in("root", "secret").await, "k", 1).await.expect("root has permission");
     }
 }

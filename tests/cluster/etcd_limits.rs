@@ -1,4 +1,4 @@
-//! What large programs written for etcd do, against a node with default settings.
+//! The load patterns of large etcd applications, against a node with default settings.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tonic::{Code, Streaming};
 
 use crate::cluster::harness::{Cluster, free_address, random_bytes};
 use crate::cluster::join::metric;
-use crate::cluster::trouble::grpc::{Etcd, next};
+use crate::cluster::stream_faults::grpc::{Etcd, next};
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
@@ -45,7 +45,8 @@ async fn delivered_responses_do_not_use_up_a_users_budget() {
     let (cluster, clients) = start(3, "").await;
     for (key, bytes) in [("large", 500_000), ("small", 6_000)] {
         put(&clients[0], key, bytes).await.expect("put");
-        // As a lost compare-and-swap of Kubernetes: a write that returns the present value.
+        // This imitates a failed compare-and-swap in Kubernetes: a write that returns the current
+        // value.
         let op = |request| vec![RequestOp { request: Some(request) }];
         let swap = Request::RequestPut(PutRequest { key: key.into(), ..Default::default() });
         let absent = Compare {
@@ -60,12 +61,12 @@ async fn delivered_responses_do_not_use_up_a_users_budget() {
         let losers =
             (0..100).map(|_| etcd.call::<_, TxnResponse>("/etcdserverpb.KV/Txn", txn.clone()));
         for lost in join_all(losers).await {
-            assert!(!lost.expect("the present value").succeeded);
+            assert!(!lost.expect("the current value").succeeded);
         }
     }
     assert!(metric(&cluster.nodes[1], "chainfire_session_answer_bytes") < 8e6);
     for written in join_all((0..60).map(|_| put(&clients[2], "after", 1))).await {
-        written.expect("another member takes the user's writes");
+        written.expect("another member accepts the user's writes");
     }
 }
 
@@ -81,7 +82,7 @@ async fn a_connection_outlives_cancelled_calls_and_renewals_that_pile_up_in_a_pa
         tokio::task::yield_now().await;
     });
     let sent = stream::once(async { end.send(()).expect("awaited") });
-    let all = stream::once(async { begun.await.expect("told") }).chain(renewals).chain(sent);
+    let all = stream::once(async { begun.await.expect("signalled") }).chain(renewals).chain(sent);
     let mut responses: Streaming<LeaseKeepAliveResponse> =
         etcd.open_with(KEEP_ALIVE, all.map(move |()| LeaseKeepAliveRequest { id })).await;
 
@@ -95,7 +96,7 @@ async fn a_connection_outlives_cancelled_calls_and_renewals_that_pile_up_in_a_pa
     for _ in 0..RENEWALS {
         assert_eq!(next(&mut responses).await.ttl, 600);
     }
-    put(etcd, "k", 1).await.expect("the connection lives");
+    put(etcd, "k", 1).await.expect("the connection is still open");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,7 +122,7 @@ async fn defragmenting_after_a_physical_compaction_returns_the_space() {
     let mut revision = 0;
     for _ in 0..64 {
         revision =
-            put(&clients[0], "k", 512 << 10).await.expect("put").header.expect("one").revision;
+            put(&clients[0], "k", 512 << 10).await.expect("put").header.expect("present").revision;
     }
     let compact = CompactionRequest { revision, physical: true };
     let _: CompactionResponse =
@@ -131,7 +132,7 @@ async fn defragmenting_after_a_physical_compaction_returns_the_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_is_renewed_and_listed_only_by_who_may_touch_its_keys() {
+async fn renewing_or_listing_a_lease_requires_permission_for_its_keys() {
     let (cluster, clients) = start(1, "").await;
     let (client, long) = (cluster.client(), Duration::from_secs(600));
     let access = client.access();

@@ -9,7 +9,7 @@ use chainfire::wait::eventually;
 
 use crate::cluster::etcd_limits::put;
 use crate::cluster::harness::{cluster_key_file, command, free_address};
-use crate::cluster::trouble::grpc::Etcd;
+use crate::cluster::stream_faults::grpc::Etcd;
 use crate::support::launch::Process;
 
 struct Host {
@@ -53,7 +53,7 @@ async fn start_all(hosts: &[Host], directory: &Path, flags: &str) -> Vec<Process
 
 /// Returns the members once all of them have published their client URLs.
 async fn members(etcd: &Etcd) -> Vec<Member> {
-    eventually("the members have published", async || {
+    eventually("the members have published their URLs", async || {
         let list = etcd.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
         let MemberListResponse { members, .. } = list.await.ok()?;
         members.iter().all(|it| !it.client_ur_ls.is_empty()).then_some(members)

@@ -1,4 +1,4 @@
-//! The probes and series that monitoring made for etcd reads.
+//! The health probes and metrics that monitoring systems for etcd read.
 
 use chainfire::wait::eventually;
 
@@ -7,7 +7,7 @@ use crate::cluster::harness::Node;
 use crate::cluster::http::get;
 use crate::cluster::join::metric;
 
-/// Returns whether a path answers 200, which must be the same on both ports.
+/// Returns whether `path` responds with 200, or `None` if the HTTP and etcd ports disagree.
 fn is_ok(node: &Node, path: &str) -> Option<bool> {
     let ports = [node.http, node.etcd.expect("a listener")];
     let [ours, etcds] = ports.map(|port| get(port, path).starts_with("HTTP/1.1 200"));
@@ -63,7 +63,7 @@ async fn probes_and_series_follow_the_loss_of_the_quorum() {
 async fn a_full_node_is_unhealthy_unless_that_alarm_is_excluded() {
     let (cluster, clients) = start(1, "[storage]\nquota_bytes = 16777216\n").await;
     let mut keys = (0..64).map(|number| format!("k{number}"));
-    while put(&clients[0], &keys.next().expect("it fills up"), 1 << 20).await.is_ok() {}
+    while put(&clients[0], &keys.next().expect("the quota is reached"), 1 << 20).await.is_ok() {}
     let node = &cluster.nodes[0];
     assert!(get(node.http, "/health").contains(r#"{"health":"false","reason":"ALARM NOSPACE"}"#));
     assert_eq!(is_ok(node, "/health?serializable=true"), Some(false));
@@ -77,7 +77,7 @@ async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
     let holds = crate::cluster::harness::Holds::new(cluster.directory());
     let node = &mut cluster.nodes[0];
     node.etcd = Some(crate::cluster::harness::free_address());
-    holds.govern(node);
+    holds.attach(node);
     holds.hold("publish.before_url");
     node.start();
     holds.wait_reached("publish.before_url").await;
@@ -85,5 +85,5 @@ async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
         assert_eq!(is_ok(node, path), Some(false), "{path}");
     }
     holds.release("publish.before_url");
-    eventually("it is healthy", async || is_ok(node, "/health").filter(|is_ok| *is_ok)).await;
+    eventually("the node is healthy", async || is_ok(node, "/health").filter(|is_ok| *is_ok)).await;
 }

@@ -1,4 +1,4 @@
-//! Large requests, large responses and long lives on etcd's port.
+//! Large requests, large responses and long-lived streams and tokens on the etcd listener.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use futures_util::stream;
 use tonic::{Code, Status, Streaming};
 
 use crate::cluster::etcd_limits::{put, start};
-use crate::cluster::harness::last_for;
+use crate::cluster::harness::sleep_for;
 use crate::cluster::join::metric;
-use crate::cluster::trouble::grpc::{Etcd, end, next};
+use crate::cluster::stream_faults::grpc::{Etcd, end, next};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const MANY_OPERATIONS: &str = "[etcd_api]\ntxn_operations_max = 4096\n";
@@ -85,7 +85,7 @@ async fn a_large_transaction_returns_what_it_read_between_its_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_beyond_its_limit_is_refused_by_name_with_nothing_applied() {
+async fn an_oversized_response_is_rejected_with_its_limit_and_nothing_is_applied() {
     let (cluster, clients) = start(1, "[etcd]\nrange_bytes_max = 67108864\n").await;
     fill(&clients[0], "a", 40, 900_000).await;
     let deleted = clients[0]
@@ -126,7 +126,7 @@ async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_
         ..Default::default()
     };
     let leased: PutResponse = follower.call("/etcdserverpb.KV/Put", leased).await.expect("put");
-    assert_eq!(leased.prev_kv.expect("asked for").value.len(), bytes);
+    assert_eq!(leased.prev_kv.expect("prev_kv was requested").value.len(), bytes);
     cluster.wait_converged().await;
     for node in &mut cluster.nodes {
         node.terminate();
@@ -135,7 +135,7 @@ async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_
     let pair = cluster.client().get(key).await.expect("read").expect("a pair");
     assert_eq!((pair.value.len(), pair.lease), (bytes, -7));
     let lease = |arguments: &[&str]| {
-        crate::cluster::backup::done(
+        crate::cluster::backup::run_ok(
             &[&["--endpoints", &cluster.endpoints(), "lease"], arguments].concat(),
         )
     };
@@ -177,7 +177,7 @@ async fn calls_beyond_the_budget_wait() {
     let (_cluster, clients) = start(1, "[limits]\nnode_requests_max = 8\n").await;
     let etcd = clients[0].with("grpc-timeout", "100S");
     for written in join_all((0..500).map(|_| put(&etcd, "k", 1_000))).await {
-        written.expect("it has waited");
+        written.expect("the call waits and succeeds");
     }
 }
 
@@ -194,7 +194,8 @@ async fn a_compaction_at_the_head_ends_neither_a_range_nor_a_watch_that_has_begu
         other.open("/etcdserverpb.KV/RangeStream", read("a")).await;
     let mut pairs = next(&mut parts).await.range_response.expect("a part").kvs.len();
     txn(etcd, [Request::RequestDeleteRange(delete("a", false))]).await.expect("deleted");
-    compact(etcd, put(etcd, "later", 1).await.expect("put").header.expect("one").revision).await;
+    compact(etcd, put(etcd, "later", 1).await.expect("put").header.expect("present").revision)
+        .await;
     while pairs < 20_000 {
         pairs += next(&mut parts).await.range_response.expect("a part").kvs.len();
     }
@@ -203,11 +204,11 @@ async fn a_compaction_at_the_head_ends_neither_a_range_nor_a_watch_that_has_begu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quiet_watch_of_one_key_resumes_behind_an_automatic_compaction() {
+async fn an_idle_watch_of_one_key_resumes_after_an_automatic_compaction() {
     let (cluster, clients) = start(1, "[history]\nkeep_s = 0\nkeep_revisions = 10\n").await;
     let etcd = &clients[0];
     let start_revision =
-        put(etcd, "quiet", 1).await.expect("put").header.expect("one").revision + 1;
+        put(etcd, "quiet", 1).await.expect("put").header.expect("present").revision + 1;
     for _ in 0..40 {
         put(etcd, "busy", 1).await.expect("put");
     }
@@ -259,7 +260,7 @@ async fn a_token_lives_while_it_is_used_and_a_new_password_makes_a_watcher_log_i
     let app = root.log_in(name, "old").await;
     for _ in 0..16 {
         put(&app, "k", 1).await.expect("the token is in use");
-        last_for(Duration::from_millis(500)).await;
+        sleep_for(Duration::from_millis(500)).await;
     }
     assert_eq!(put(root, "k", 1).await.expect_err("idle").code(), Code::Unauthenticated);
     let create = WatchCreateRequest { key: "k".into(), ..Default::default() };

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, Node, dump, free_address, root_credentials};
 use crate::cluster::join::metric;
 
@@ -70,14 +70,14 @@ async fn a_snapshot_saved_through_the_etcd_api_restores_unless_it_is_damaged() {
     let file = cluster.directory().join("backup.db");
     fs::write(&file, &bytes).expect("written");
 
-    assert!(done(&["snapshot", "status", text(&file)]).contains("keys        100\n"));
-    assert!(done(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
+    assert!(run_ok(&["snapshot", "status", text(&file)]).contains("keys        100\n"));
+    assert!(run_ok(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
     let member = cluster.directory().join("member");
-    done(&["snapshot", "restore", text(&file), "--data-dir", text(&member)]);
+    run_ok(&["snapshot", "restore", text(&file), "--data-dir", text(&member)]);
     let mut restored = Cluster::new(1);
     let node = &mut restored.nodes[0];
     let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&node.data_dir)];
-    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    run_ok(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
     node.clear_initial_cluster();
     restored.start_all();
     let expected = dump(&cluster.client()).await.expect("read");

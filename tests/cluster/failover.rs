@@ -1,4 +1,4 @@
-//! A node dies under load: nothing that was acknowledged is lost, and the cluster goes on.
+//! Node failures under load: no acknowledged write is lost, and the cluster keeps serving.
 
 use chainfire::wait::eventually;
 
@@ -27,28 +27,28 @@ async fn a_leader_killed_under_load_loses_nothing_and_comes_back() {
     assert!(written.unknown.is_empty(), "{:?}", written.unknown);
 
     cluster.wait_converged().await;
-    let there = dump(&cluster.client_of(leader)).await.expect("the restarted node answers");
-    let elsewhere = dump(&cluster.client_of(successor)).await.expect("the leader answers");
-    assert_eq!(there, elsewhere);
+    let restarted = dump(&cluster.client_of(leader)).await.expect("the restarted node responds");
+    let on_leader = dump(&cluster.client_of(successor)).await.expect("the leader responds");
+    assert_eq!(restarted, on_leader);
 }
 
-/// Who gives leadership away does not stand against its successor, and neither do the others.
+/// Neither the old leader nor the other follower campaigns against the chosen successor.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hand_over_costs_one_election() {
-    const TIMES: u64 = 12;
+async fn a_leadership_transfer_costs_one_election() {
+    const TRANSFERS: u64 = 12;
     let cluster = Cluster::start(3);
     let client = cluster.client();
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(50).await;
     let term = async || Some(cluster.status_of(cluster.leader().await).await?.term);
     let before = eventually("a term", &term).await;
-    for _ in 0..TIMES {
-        client.cluster().move_leader(None).await.expect("it moves");
+    for _ in 0..TRANSFERS {
+        client.cluster().move_leader(None).await.expect("leadership is transferred");
         load.wait_for_more(20).await;
     }
     let elections = eventually("a term", &term).await - before;
-    // A machine that stands still for half a second causes one as well.
-    assert!((TIMES..=TIMES + 3).contains(&elections), "{elections} elections");
+    // A machine that stalls for half a second also causes an election.
+    assert!((TRANSFERS..=TRANSFERS + 3).contains(&elections), "{elections} elections");
     let written = load.finish().await;
     assert_eq!(written.failed, Vec::<String>::new());
 }
@@ -71,15 +71,15 @@ async fn a_follower_killed_under_load_fails_no_write_and_catches_up() {
     assert_eq!(written.failed, Vec::<String>::new());
     assert!(written.unknown.is_empty(), "{:?}", written.unknown);
     assert_eq!(cluster.leader().await, leader, "the leader had no reason to change");
-    // Linearizable, through the node that was away.
+    // Check with linearizable reads through the restarted node.
     written.check(&cluster.client_of(follower), "load").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
+async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
-    client.put("before", "1").await.expect("a majority is there");
+    client.put("before", "1").await.expect("a quorum is available");
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
     cluster.nodes[(leader + 1) % 3].kill();
@@ -96,16 +96,18 @@ async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
     let (written, read) =
         tokio::join!(alone.put("after", "2").timeout(short), alone.get("before").timeout(short));
     assert!(written.is_err());
-    assert!(read.is_err(), "not linearizable");
+    assert!(read.is_err(), "a linearizable read needs a quorum");
     let put = put.await;
     assert!(String::from_utf8_lossy(&put.stderr).contains("no quorum: 1 of 3 voters"), "{put:?}");
-    let local = alone.get("before").serializable().await.expect("a local read needs nobody");
-    assert_eq!(local.expect("it was put").value, "1");
-    eventually("the command line says so", async || {
+    let local =
+        alone.get("before").serializable().await.expect("a serializable read needs no quorum");
+    assert_eq!(local.expect("the key exists").value, "1");
+    eventually("status reports the lost quorum", async || {
         let status = chainfire(&["--endpoints", &endpoints, "status"]);
-        let said = String::from_utf8_lossy(&status.stderr).contains("no quorum: 1 of 3 voters");
+        let is_reported =
+            String::from_utf8_lossy(&status.stderr).contains("no quorum: 1 of 3 voters");
         let is_marked = String::from_utf8_lossy(&status.stdout).contains("leader without a quorum");
-        (said && is_marked && status.status.code() == Some(1)).then_some(())
+        (is_reported && is_marked && status.status.code() == Some(1)).then_some(())
     })
     .await;
     eventually("doctor does not blame the network", async || {
@@ -120,7 +122,7 @@ async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
     .await;
 
     cluster.nodes[(leader + 1) % 3].restart();
-    client.put("again", "3").await.expect("a majority is back");
-    let pair = client.get("before").await.expect("a majority is back");
-    assert_eq!(pair.expect("it was put").value, "1");
+    client.put("again", "3").await.expect("the quorum is restored");
+    let pair = client.get("before").await.expect("the quorum is restored");
+    assert_eq!(pair.expect("the key exists").value, "1");
 }

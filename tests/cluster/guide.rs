@@ -1,7 +1,7 @@
-//! The operators' guide, played: the commands of its pages are run as they are written.
+//! Runs the commands in the operations guide as they are written.
 //!
-//! What a page names of its machines (an address, a directory, an id) stands for something here. What
-//! installs packages and images is run by `tests/packages`; openssl and curl need not be there.
+//! Example addresses, directories and IDs are replaced by real ones. Commands that install packages
+//! and images run in `tests/packages`. Commands that need openssl or curl are skipped.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -15,31 +15,33 @@ use tempfile::TempDir;
 
 use crate::cluster::harness::{Cluster, Node, cluster_key_file, root_credentials_file};
 
-/// What a page shows after `$ `, with what it prints.
+/// A command that a page shows after `$ `, and the output that it shows.
 #[derive(Default)]
-struct Shown {
+struct Example {
     command: String,
-    prints: Vec<String>,
+    output_lines: Vec<String>,
 }
 
-/// The commands of a page in its order, by section.
-fn sections(page: &str) -> Vec<Vec<Shown>> {
+/// Returns the commands of a page in order, grouped by section.
+fn sections(page: &str) -> Vec<Vec<Example>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations").join(page);
-    let text = fs::read_to_string(path).expect("the page is there");
-    let (mut sections, mut is_console) = (vec![Vec::<Shown>::new()], false);
+    let text = fs::read_to_string(path).expect("the page exists");
+    let (mut sections, mut is_console) = (vec![Vec::<Example>::new()], false);
     for line in text.lines().map(str::trim_start) {
-        let section = sections.last_mut().expect("there is one");
+        let section = sections.last_mut().expect("at least one section");
         match line.strip_prefix("$ ") {
             _ if line.starts_with("```") => is_console = line == "```console",
             _ if !is_console && line.starts_with("## ") => sections.push(Vec::new()),
-            // Typed as root, it changes the machine.
+            // Commands at a root prompt change the machine, so they are skipped.
             _ if !is_console || line.starts_with("# ") => {}
-            Some(command) => section.push(Shown { command: command.to_owned(), prints: vec![] }),
+            Some(command) => {
+                section.push(Example { command: command.to_owned(), output_lines: vec![] })
+            }
             None => {
-                if let Some(shown) = section.last_mut() {
-                    match shown.command.strip_suffix('\\') {
-                        Some(begun) => shown.command = format!("{begun}{line}"),
-                        None => shown.prints.push(line.to_owned()),
+                if let Some(example) = section.last_mut() {
+                    match example.command.strip_suffix('\\') {
+                        Some(begun) => example.command = format!("{begun}{line}"),
+                        None => example.output_lines.push(line.to_owned()),
                     }
                 }
             }
@@ -48,70 +50,71 @@ fn sections(page: &str) -> Vec<Vec<Shown>> {
     sections
 }
 
-/// Where a page is played.
-struct Stage {
-    /// Nodes and commands that go on until somebody ends them.
+/// The environment in which the commands of a page run.
+struct GuideRunner {
+    /// Nodes and commands that run until they are killed.
     nodes: Vec<Node>,
-    going_on: Vec<(String, Child)>,
+    background: Vec<(String, Child)>,
     endpoints: String,
     credentials: PathBuf,
-    /// What is written, and what it stands for.
-    stands_for: Vec<(String, String)>,
+    /// Pairs of the text in a page and its replacement.
+    substitutions: Vec<(String, String)>,
     directory: TempDir,
 }
 
-impl Stage {
+impl GuideRunner {
     fn new(endpoints: String) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::copy(cluster_key_file(), directory.path().join("cluster-key.toml")).expect("copied");
         Self {
             nodes: Vec::new(),
-            going_on: Vec::new(),
+            background: Vec::new(),
             endpoints,
             credentials: root_credentials_file().to_owned(),
-            stands_for: Vec::new(),
+            substitutions: Vec::new(),
             directory,
         }
     }
 
-    fn let_stand(&mut self, written: &str, real: impl ToString) {
-        self.stands_for.push((written.to_owned(), real.to_string()));
+    fn substitute(&mut self, written: &str, real: impl ToString) {
+        self.substitutions.push((written.to_owned(), real.to_string()));
     }
 
-    /// Plays every section of a page. `clears`: each begins without the nodes and directories of the
-    /// one before. Returns how many commands were run.
-    fn play(&mut self, page: &str, clears: bool) -> usize {
-        let mut played = 0;
+    /// Runs every section of a page, and returns the number of commands. If `clears` is set, each
+    /// section starts without the nodes and directories of the previous one.
+    fn run_page(&mut self, page: &str, clears: bool) -> usize {
+        let mut count = 0;
         for section in sections(page) {
-            for shown in section.iter().filter(|shown| is_played(&shown.command)) {
-                self.run(shown);
-                played += 1;
+            for example in section.iter().filter(|example| is_runnable(&example.command)) {
+                self.run(example);
+                count += 1;
             }
-            for (command, child) in &mut self.going_on {
+            for (command, child) in &mut self.background {
                 let ended = child.try_wait().expect("a child of this process");
-                assert_eq!(ended, None, "{page}: it goes on until somebody ends it: {command}");
+                assert_eq!(ended, None, "{page}: a long-running command exited: {command}");
             }
             if clears {
                 self.clear();
             }
         }
-        played
+        count
     }
 
     fn clear(&mut self) {
         self.nodes.clear();
-        for entry in fs::read_dir(self.directory.path()).expect("it is there") {
+        for entry in fs::read_dir(self.directory.path()).expect("it exists") {
             let path = entry.expect("readable").path();
             if path.is_dir() {
-                fs::remove_dir_all(path).expect("nobody uses it");
+                fs::remove_dir_all(path).expect("the directory is not in use");
             }
         }
     }
 
-    fn run(&mut self, shown: &Shown) {
-        let stands_for = self.stands_for.iter();
-        let command = stands_for
-            .fold(shown.command.clone(), |command, (written, real)| command.replace(written, real));
+    fn run(&mut self, example: &Example) {
+        let substitutions = self.substitutions.iter();
+        let command = substitutions.fold(example.command.clone(), |command, (written, real)| {
+            command.replace(written, real)
+        });
         let named = command.split(' ').skip_while(|word| *word != "--endpoints").nth(1);
         let mut endpoints = named.into_iter().flat_map(|list| list.split(','));
         assert!(endpoints.all(|it| it.starts_with("127.")), "not on loopback: {command}");
@@ -124,42 +127,45 @@ impl Stage {
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .expect("there is a shell");
-            self.going_on.push((command, child));
+                .expect("the shell starts");
+            self.background.push((command, child));
             return;
         }
-        let output = self.shell(&command).output().expect("there is a shell");
+        let output = self.shell(&command).output().expect("the shell starts");
         let printed = [output.stdout, output.stderr].concat();
-        let printed = String::from_utf8(printed).expect("text");
-        let is_refused = shown.prints.iter().any(|line| line.starts_with("chainfire: refused"));
+        let printed = String::from_utf8(printed).expect("valid UTF-8");
+        let is_refused =
+            example.output_lines.iter().any(|line| line.starts_with("chainfire: refused"));
         let expected = i32::from(is_refused);
         assert_eq!(output.status.code(), Some(expected), "{command}\n{printed}");
-        self.compare(shown, &printed);
+        self.compare(example, &printed);
     }
 
-    /// Compares what was printed with what the page shows: its words, where no digit is in them. Ids
-    /// that the page shows stand for the real ones from here on.
-    fn compare(&mut self, shown: &Shown, printed: &str) {
+    /// Checks that the output contains every alphabetic word that the page shows. From here on, the
+    /// IDs in the page are replaced by the real ones.
+    fn compare(&mut self, example: &Example, printed: &str) {
         let words: HashSet<&str> = printed.split_whitespace().collect();
-        // Of a table, the names of its columns.
-        let lines = if printed.starts_with(' ') { 1 } else { shown.prints.len() };
-        for line in shown.prints.iter().take(lines).take_while(|line| !line.ends_with("...")) {
+        // For a table, compare only the column headers.
+        let lines = if printed.starts_with(' ') { 1 } else { example.output_lines.len() };
+        for line in
+            example.output_lines.iter().take(lines).take_while(|line| !line.ends_with("..."))
+        {
             let is_fixed = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphabetic());
             for word in line.split(' ').filter(is_fixed).filter(|word| !word.is_empty()) {
-                assert!(words.contains(word), "{}: {line}\n{printed}", shown.command);
+                assert!(words.contains(word), "{}: {line}\n{printed}", example.command);
             }
         }
-        for (line, real) in shown.prints.iter().zip(printed.lines()) {
+        for (line, real) in example.output_lines.iter().zip(printed.lines()) {
             for (word, real) in line.split_whitespace().zip(real.split_whitespace()) {
                 if word.len() == 16 && word.chars().all(|letter| letter.is_ascii_hexdigit()) {
-                    self.let_stand(word, real);
+                    self.substitute(word, real);
                 }
             }
         }
     }
 
-    /// Starts a node by a command of the page, on ports of its own. Those who ask the default port ask
-    /// the last one that was started like this.
+    /// Starts a node with a command from the page, on free ports. Later commands that use the
+    /// default port reach this node.
     fn serve(&mut self, command: &str) {
         let mut node = Node::new(&format!("guide{}", self.nodes.len()), self.directory.path());
         let others = format!("--name a --data-dir a --initial-cluster a={}", node.peer);
@@ -168,7 +174,7 @@ impl Stage {
         node.set_working_directory(self.directory.path());
         node.start();
         node.wait_ready();
-        self.let_stand("127.0.0.1:4601", node.client);
+        self.substitute("127.0.0.1:4601", node.client);
         if self.endpoints.is_empty() {
             self.endpoints = node.client.to_string();
         }
@@ -199,63 +205,63 @@ impl Stage {
     }
 }
 
-impl Drop for Stage {
+impl Drop for GuideRunner {
     fn drop(&mut self) {
-        for (_, child) in &mut self.going_on {
-            // Fails only when it has ended already.
+        for (_, child) in &mut self.background {
+            // This fails only if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-fn is_played(command: &str) -> bool {
-    let elsewhere = ["sudo ", "deploy/", "podman ", "umask ", "openssl ", "printf ", "curl "];
-    !elsewhere.iter().any(|program| command.starts_with(program)) && !command.contains("--tls-ca")
+fn is_runnable(command: &str) -> bool {
+    let skipped = ["sudo ", "deploy/", "podman ", "umask ", "openssl ", "printf ", "curl "];
+    !skipped.iter().any(|program| command.starts_with(program)) && !command.contains("--tls-ca")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_watched_and_upgraded_as_the_guide_says() {
+async fn the_monitoring_and_upgrade_commands_of_the_guide_work() {
     let cluster = Cluster::start(3);
-    let mut stage = Stage::new(cluster.endpoints());
+    let mut runner = GuideRunner::new(cluster.endpoints());
     for (written, node) in ["4611", "4621", "4631"].iter().zip(&cluster.nodes) {
-        stage.let_stand(&format!("127.0.0.1:{written}"), node.client);
+        runner.substitute(&format!("127.0.0.1:{written}"), node.client);
     }
-    // jq need not be there.
+    // jq may not be installed.
     let revision = r#"grep -o '"revision": *[0-9]*' | head -n 1 | grep -o '[0-9]*$'"#;
-    stage.let_stand("jq '.[0].revision'", revision);
-    stage.write_program("reload.sh");
-    stage.write_program("backup.sh");
+    runner.substitute("jq '.[0].revision'", revision);
+    runner.write_program("reload.sh");
+    runner.write_program("backup.sh");
     cluster.client().put("old/1", "v").await.expect("put");
-    assert_eq!(stage.play("alerts.md", false), 2);
-    assert_eq!(stage.play("run.md", false), 9);
-    assert_eq!(stage.play("upgrade.md", false), 6);
+    assert_eq!(runner.run_page("alerts.md", false), 2);
+    assert_eq!(runner.run_page("run.md", false), 9);
+    assert_eq!(runner.run_page("upgrade.md", false), 6);
 }
 
 #[test]
-fn a_cluster_is_installed_and_secured_as_the_guide_says() {
-    let mut stage = Stage::new(String::new());
-    assert_eq!(stage.play("install.md", true), 1);
-    let mut stage = Stage::new(String::new());
-    stage.credentials = stage.directory.path().join("keys/root-credentials.toml");
-    assert_eq!(stage.play("secure.md", false), 13);
+fn the_installation_and_security_commands_of_the_guide_work() {
+    let mut runner = GuideRunner::new(String::new());
+    assert_eq!(runner.run_page("install.md", true), 1);
+    let mut runner = GuideRunner::new(String::new());
+    runner.credentials = runner.directory.path().join("keys/root-credentials.toml");
+    assert_eq!(runner.run_page("secure.md", false), 13);
 }
 
 #[test]
-fn members_join_and_leave_as_the_guide_says() {
+fn the_membership_commands_of_the_guide_work() {
     let cluster = Cluster::start(2);
-    let mut stage = Stage::new(cluster.endpoints());
-    stage.let_stand("127.0.0.1:24611", cluster.nodes[0].client);
-    stage.let_stand("demote a", "demote n1");
-    assert_eq!(stage.play("members.md", true), 4);
+    let mut runner = GuideRunner::new(cluster.endpoints());
+    runner.substitute("127.0.0.1:24611", cluster.nodes[0].client);
+    runner.substitute("demote a", "demote n1");
+    assert_eq!(runner.run_page("members.md", true), 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_are_made_and_restored_as_the_guide_says() {
+async fn the_backup_commands_of_the_guide_work() {
     let mut cluster = Cluster::new(3);
     let (sealed, plain) = (cluster.directory().join("sealed"), cluster.directory().join("plain"));
     for (node, directory) in cluster.nodes.iter_mut().zip([&sealed, &plain]) {
-        fs::create_dir(directory).expect("made");
+        fs::create_dir(directory).expect("created");
         let is_sealed = directory == &sealed;
         node.set_config(&format!(
             "[backup]\nevery_seconds = 3600\nkeep = 1\ndirectory = {directory:?}\nseal = {is_sealed}\n"
@@ -269,16 +275,16 @@ async fn backups_are_made_and_restored_as_the_guide_says() {
         })
         .await
     };
-    let (opens, _) = (first(&sealed, "sealed").await, first(&plain, "snap").await);
-    // The survivor, and the member that is copied.
+    let (sealed_file, _) = (first(&sealed, "sealed").await, first(&plain, "snap").await);
+    // This node serves as both the survivor and the copied member.
     cluster.nodes[2].terminate();
     let stopped = cluster.nodes[2].data_dir.display().to_string();
 
-    let mut stage = Stage::new(cluster.endpoints());
-    stage.let_stand("/backup/chainfire/a-20261220T030000Z.sealed", opens.display());
-    stage.let_stand("/backup/chainfire", plain.display());
-    stage.let_stand("127.0.0.1:24611", cluster.nodes[0].client);
-    stage.let_stand("/var/lib/chainfire", &stopped);
-    stage.let_stand("/mnt/member-b", &stopped);
-    assert_eq!(stage.play("backup.md", true), 12);
+    let mut runner = GuideRunner::new(cluster.endpoints());
+    runner.substitute("/backup/chainfire/a-20261220T030000Z.sealed", sealed_file.display());
+    runner.substitute("/backup/chainfire", plain.display());
+    runner.substitute("127.0.0.1:24611", cluster.nodes[0].client);
+    runner.substitute("/var/lib/chainfire", &stopped);
+    runner.substitute("/mnt/member-b", &stopped);
+    assert_eq!(runner.run_page("backup.md", true), 12);
 }

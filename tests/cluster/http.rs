@@ -1,4 +1,4 @@
-//! What probes and Prometheus see of a real node.
+//! The health probes and metrics of a real node.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,24 +7,25 @@ use chainfire::wait::eventually;
 
 use crate::cluster::harness::Cluster;
 
-/// The whole answer to a GET.
+/// Returns the whole response to a GET.
 pub fn get(address: SocketAddr, path: &str) -> String {
-    get_of("test", address, path)
+    get_with_host("test", address, path)
 }
 
-/// The whole answer to what a presigned link asks of a node.
+/// Returns the whole response to a GET of a presigned URL.
 pub fn follow(link: &str) -> String {
     let (host, path) =
         link.trim().strip_prefix("http://").and_then(|it| it.split_once('/')).expect("a link");
-    get_of(host, host.parse().expect("an address"), &format!("/{path}"))
+    get_with_host(host, host.parse().expect("an address"), &format!("/{path}"))
 }
 
-fn get_of(host: &str, address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the listener is there");
+fn get_with_host(host: &str, address: SocketAddr, path: &str) -> String {
+    let mut stream = TcpStream::connect(address).expect("the listener accepts connections");
     let close = "Connection: close";
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n{close}\r\n\r\n").expect("it reads");
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n{close}\r\n\r\n")
+        .expect("the I/O succeeds");
     let mut response = String::new();
-    stream.read_to_string(&mut response).expect("an answer");
+    stream.read_to_string(&mut response).expect("a response");
     response
 }
 
@@ -42,8 +43,8 @@ async fn a_scrape_shows_what_the_node_did() {
     for number in 0..50 {
         client.put(format!("key-{number}"), "value").await.expect("acknowledged");
     }
-    client.get("key-1").await.expect("answered");
-    // What the node did reaches the state's tables a moment later.
+    client.get("key-1").await.expect("a response");
+    // The writes reach the state's tables shortly after they are acknowledged.
     let scrape = loop {
         let scrape = get(cluster.nodes[leader].http, "/metrics");
         let used = sample(&scrape, "chainfire_database_used_bytes{environment=\"state\"}");
@@ -72,7 +73,7 @@ async fn a_scrape_shows_what_the_node_did() {
     at_least("chainfire_database_limit_bytes{environment=\"state\"}", 1.0);
     at_least("chainfire_open_read_transactions{environment=\"state\"}", 0.0);
     at_least("process_resident_memory_bytes", 1.0);
-    // An election at the wrong moment fails a proposal; the client's retry made up for it.
+    // An election may fail a proposal, which the client then retries.
     at_least("chainfire_raft_proposals_failed_total", 0.0);
     for family in [
         "chainfire_peer_round_trip_seconds_count{peer=",

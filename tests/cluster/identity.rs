@@ -1,36 +1,36 @@
-//! Two data directories of one node, and one that was put back older: never do both go on.
+//! Copied and outdated data directories: at most one directory of a node is ever accepted.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cluster::filled_by_hand::copy;
 use crate::cluster::harness::{Cluster, Node};
+use crate::cluster::preseeded::copy;
 
-/// The exit code of a directory that is not the last one of its node.
-const NOT_THE_LAST: i32 = 14;
+/// The exit code for a data directory that is not its node's most recent one.
+const STALE_DIRECTORY_EXIT_CODE: i32 = 14;
 
-/// A node on a copy of the directory of the one at `place`, with ports of its own.
-fn copied(cluster: &Cluster, place: usize) -> Node {
-    let original = &cluster.nodes[place];
+/// Creates a node with its own ports on a copy of the data directory of the node at `index`.
+fn copied(cluster: &Cluster, index: usize) -> Node {
+    let original = &cluster.nodes[index];
     let directory: PathBuf = cluster.directory().join("copy");
     copy(&original.data_dir, &directory.join(&original.name));
     Node::at(&original.name, &directory, &directory.join(&original.name))
 }
 
-fn refused(node: &mut Node) {
-    assert_eq!(node.wait_exit().code(), Some(NOT_THE_LAST), "{}", node.log());
+fn check_rejected(node: &mut Node) {
+    assert_eq!(node.wait_exit().code(), Some(STALE_DIRECTORY_EXIT_CODE), "{}", node.log());
     let log = node.log();
     assert!(!log.contains("panicked"), "{log}");
 }
 
-async fn goes_on(cluster: &Cluster, key: &'static str) {
+async fn check_serves(cluster: &Cluster, key: &'static str) {
     let client = cluster.client();
     client.put(key, "value").await.expect("acknowledged");
-    assert_eq!(client.get(key).await.expect("answered").expect("there").value, "value");
+    assert_eq!(client.get(key).await.expect("a response").expect("it exists").value, "value");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_beside_its_running_original_is_refused() {
+async fn a_copy_is_rejected_while_its_original_runs() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
     assert!(cluster.nodes[follower].terminate().success());
@@ -38,13 +38,13 @@ async fn a_copy_beside_its_running_original_is_refused() {
     cluster.nodes[follower].restart();
     cluster.nodes[follower].wait_accepted().await;
     copy.start();
-    refused(&mut copy);
-    goes_on(&cluster, "after").await;
+    check_rejected(&mut copy);
+    check_serves(&cluster, "after").await;
     assert!(cluster.status_of(follower).await.is_some(), "the original is not disturbed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_original_beside_its_running_copy_is_refused() {
+async fn an_original_is_rejected_while_its_copy_runs() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
     assert!(cluster.nodes[follower].terminate().success());
@@ -52,14 +52,14 @@ async fn an_original_beside_its_running_copy_is_refused() {
     copy.start();
     copy.wait_accepted().await;
     cluster.nodes[follower].start();
-    refused(&mut cluster.nodes[follower]);
-    goes_on(&cluster, "after").await;
+    check_rejected(&mut cluster.nodes[follower]);
+    check_serves(&cluster, "after").await;
     cluster.nodes[follower] = copy;
     cluster.wait_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_original_whose_copy_went_on_ends_when_it_wakes_up() {
+async fn a_paused_original_exits_when_it_resumes_after_its_copy_was_accepted() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
     cluster.nodes[follower].pause();
@@ -67,15 +67,15 @@ async fn a_frozen_original_whose_copy_went_on_ends_when_it_wakes_up() {
     copy.start();
     copy.wait_accepted().await;
     cluster.nodes[follower].resume();
-    refused(&mut cluster.nodes[follower]);
-    goes_on(&cluster, "after").await;
+    check_rejected(&mut cluster.nodes[follower]);
+    check_serves(&cluster, "after").await;
     cluster.nodes[follower] = copy;
     cluster.wait_converged().await;
 }
 
-/// Put back whole, and put back but for the claim beside it.
+/// Covers both an older copy of the whole directory and an older copy of only the `CLAIM` file.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_was_put_back_older_is_refused() {
+async fn a_directory_restored_from_an_older_copy_is_rejected() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
     assert!(cluster.nodes[follower].terminate().success());
@@ -83,47 +83,47 @@ async fn a_directory_that_was_put_back_older_is_refused() {
     copy(&cluster.nodes[follower].data_dir, &older);
     cluster.nodes[follower].restart();
     cluster.nodes[follower].wait_accepted().await;
-    goes_on(&cluster, "between").await;
+    check_serves(&cluster, "between").await;
     assert!(cluster.nodes[follower].terminate().success());
     let newer = cluster.directory().join("newer");
     copy(&cluster.nodes[follower].data_dir, &newer);
 
-    put_back(&older, &cluster.nodes[follower].data_dir);
+    restore_copy(&older, &cluster.nodes[follower].data_dir);
     cluster.nodes[follower].start();
-    refused(&mut cluster.nodes[follower]);
+    check_rejected(&mut cluster.nodes[follower]);
     assert!(
         cluster.nodes[follower].log().contains("is a copy, or was restored from an older copy")
     );
 
-    put_back(&newer, &cluster.nodes[follower].data_dir);
+    restore_copy(&newer, &cluster.nodes[follower].data_dir);
     fs::copy(older.join("CLAIM"), cluster.nodes[follower].data_dir.join("CLAIM")).expect("copied");
     cluster.nodes[follower].start();
-    refused(&mut cluster.nodes[follower]);
+    check_rejected(&mut cluster.nodes[follower]);
     assert!(cluster.nodes[follower].log().contains("CLAIM is older than the state"));
 
-    put_back(&newer, &cluster.nodes[follower].data_dir);
+    restore_copy(&newer, &cluster.nodes[follower].data_dir);
     cluster.nodes[follower].restart();
-    goes_on(&cluster, "after").await;
+    check_serves(&cluster, "after").await;
     cluster.wait_converged().await;
 }
 
-fn put_back(from: &Path, to: &Path) {
-    fs::remove_dir_all(to).expect("there");
+fn restore_copy(from: &Path, to: &Path) {
+    fs::remove_dir_all(to).expect("it exists");
     copy(from, to);
 }
 
-/// All at once, again and again, killed before they could be heard: no start shuts a node out.
+/// A start that the cluster never learns of must not lock the node out, however often it happens.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_start_often_and_are_never_heard_are_not_shut_out() {
+async fn repeated_starts_without_a_quorum_do_not_lock_a_node_out() {
     let mut cluster = Cluster::start(3);
     for _ in 0..10 {
         for node in &mut cluster.nodes {
             node.kill();
         }
-        // One of three: it claims on its disk, and nobody takes the claim.
+        // The node records a claim on its disk, but there is no quorum to accept it.
         cluster.nodes[0].start();
         cluster.nodes[0].kill();
     }
     cluster.start_all();
-    goes_on(&cluster, "after").await;
+    check_serves(&cluster, "after").await;
 }

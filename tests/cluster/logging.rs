@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, text};
+use crate::cluster::backup::{run_ok, text};
 use crate::cluster::harness::{Cluster, chainfire};
 use crate::cluster::join::metric;
 
@@ -34,7 +34,7 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
 
     let mut log = Vec::new();
     reader.read_to_end(&mut log).expect_err("drained and still open");
-    done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    run_ok(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
     eventually("logging resumes", async || {
         reader.read_to_end(&mut log).expect_err("drained and still open");
         String::from_utf8_lossy(&log).contains("exporting a snapshot").then_some(())
@@ -60,7 +60,7 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unoptimized_build_warns_once_in_the_node_and_once_in_bench() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let endpoint = cluster.endpoints();
     let bench =
         chainfire(&["--endpoints", &endpoint, "bench", "put", "--total", "10", "-o", "json"]);

@@ -1,12 +1,12 @@
-//! A node that lost what it had acknowledged: it says so, has no say until it has it again, and the
-//! leader notices.
+//! A node that has lost acknowledged log entries reports the loss, and does not vote until it has
+//! recovered them. The leader detects the loss too.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds, Node, last_for};
+use crate::cluster::harness::{Cluster, Holds, Node, sleep_for};
 use crate::cluster::join::metric;
 
 /// The files of a node's log whose names start with `prefix`.
@@ -25,13 +25,13 @@ pub(crate) async fn wait_for_segments(cluster: &Cluster) {
     }
 }
 
-/// Flips a bit of `value` in the log of a stopped node. Whether it was there.
+/// Flips a bit of `value` in the log of a stopped node. Returns whether the value was found.
 fn flip_in_log(data_dir: &Path, value: &str) -> bool {
     for path in log_files(data_dir, "segment") {
         let mut bytes = std::fs::read(&path).expect("a node has a journal");
-        let place = bytes.windows(value.len()).position(|window| window == value.as_bytes());
-        if let Some(place) = place {
-            bytes[place] ^= 1;
+        let offset = bytes.windows(value.len()).position(|window| window == value.as_bytes());
+        if let Some(offset) = offset {
+            bytes[offset] ^= 1;
             std::fs::write(&path, bytes).expect("writable");
             return true;
         }
@@ -39,15 +39,15 @@ fn flip_in_log(data_dir: &Path, value: &str) -> bool {
     false
 }
 
-fn says_that_it_lost_entries(node: &Node) -> bool {
+fn reports_lost_entries(node: &Node) -> bool {
     node.log().contains("the log's journal is damaged and acknowledged entries are lost")
 }
 
-/// Waits until the leader knows that the node at `place` has the write of `revision`. The others may have
-/// been enough for the client.
-async fn wait_acknowledged(cluster: &Cluster, place: usize, revision: u64) {
+/// Waits until the leader knows that the node at `index` has the write at `revision`. The client's
+/// acknowledgement may have come from a quorum without that node.
+async fn wait_acknowledged(cluster: &Cluster, index: usize, revision: u64) {
     let leader = cluster.leader().await;
-    if leader == place {
+    if leader == index {
         return;
     }
     // The response to a write can arrive before the status shows it.
@@ -55,92 +55,92 @@ async fn wait_acknowledged(cluster: &Cluster, place: usize, revision: u64) {
         cluster.status_of(leader).await.filter(|status| status.revision >= revision)
     })
     .await;
-    let written = cluster.status_of(leader).await.expect("it answers").applied_index;
-    let id = cluster.status_of(place).await.expect("it answers").node_id;
+    let written = cluster.status_of(leader).await.expect("the node responds").applied_index;
+    let id = cluster.status_of(index).await.expect("the node responds").node_id;
     let acknowledged = format!("chainfire_raft_follower_match_index{{peer=\"{id}\"}}");
-    eventually("the leader has heard of it", async || {
-        let index = metric(&cluster.nodes[leader], &acknowledged);
-        (index >= written as f64).then_some(())
+    eventually("the leader has the acknowledgement", async || {
+        let matched = metric(&cluster.nodes[leader], &acknowledged);
+        (matched >= written as f64).then_some(())
     })
     .await;
 }
 
-/// Writes, ends the node at `place` at once, damages what it acknowledged last, and starts it, until
-/// it finds that it lost something: it may have moved the write into its state already. The nodes in
-/// `with` end with it.
-async fn lose_the_last_write(cluster: &mut Cluster, place: usize, with: &[usize]) -> String {
+/// Writes a key, kills the node at `index`, corrupts the write in its log, and restarts it. Repeats
+/// until the node reports lost entries, because the write may already be in its state. The nodes in
+/// `with` are killed at the same time. Returns the key.
+async fn lose_the_last_write(cluster: &mut Cluster, index: usize, with: &[usize]) -> String {
     for round in 0.. {
         assert!(round < 20, "the write is always in the state already");
         let (key, value) = (format!("key-{round}"), format!("written last in round {round}"));
         let put = cluster.client().put(key.clone(), value.clone()).await.expect("acknowledged");
-        wait_acknowledged(cluster, place, put.revision).await;
-        let mut ended = vec![place];
-        ended.extend_from_slice(with);
-        for place in &ended {
-            cluster.nodes[*place].kill();
+        wait_acknowledged(cluster, index, put.revision).await;
+        let mut killed = vec![index];
+        killed.extend_from_slice(with);
+        for index in &killed {
+            cluster.nodes[*index].kill();
         }
-        let damaged = flip_in_log(&cluster.nodes[place].data_dir, &value);
-        cluster.nodes[place].start();
-        let lost = eventually("it opened its log", async || {
-            let node = &cluster.nodes[place];
-            let responses =
-                says_that_it_lost_entries(node) || cluster.status_of(place).await.is_some();
-            responses.then(|| says_that_it_lost_entries(node))
+        let damaged = flip_in_log(&cluster.nodes[index].data_dir, &value);
+        cluster.nodes[index].start();
+        let lost = eventually("the node has opened its log", async || {
+            let node = &cluster.nodes[index];
+            let has_opened = reports_lost_entries(node) || cluster.status_of(index).await.is_some();
+            has_opened.then(|| reports_lost_entries(node))
         });
         if lost.await {
             assert!(damaged, "nothing else is damaged");
             return key;
         }
-        for place in with {
-            cluster.nodes[*place].start();
-            cluster.nodes[*place].wait_ready();
+        for index in with {
+            cluster.nodes[*index].start();
+            cluster.nodes[*index].wait_ready();
         }
-        cluster.nodes[place].wait_ready();
+        cluster.nodes[index].wait_ready();
     }
     unreachable!("the rounds end above")
 }
 
-/// Three nodes, one away; a write acknowledged by the other two; a flipped bit in it on the follower,
-/// and the leader dead.
+/// One of three nodes is down, and the other two acknowledge a write. Then the leader dies and a
+/// bit of the write flips on the follower.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_lost_an_acknowledged_write_elects_nobody_without_it() {
+async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_lost() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     wait_for_segments(&cluster).await;
-    let (follower, away) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.nodes[away].kill();
+    let (follower, down) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes[down].kill();
     let key = lose_the_last_write(&mut cluster, follower, &[leader]).await;
-    cluster.nodes[away].start();
-    // Longer than any election takes.
-    last_for(std::time::Duration::from_secs(4)).await;
-    for place in [follower, away] {
-        // Without a leader they may not know yet who may ask for their status.
-        let http = cluster.nodes[place].http;
-        eventually("it listens", async || TcpStream::connect(http).ok()).await;
+    cluster.nodes[down].start();
+    // This is longer than any election takes.
+    sleep_for(std::time::Duration::from_secs(4)).await;
+    for index in [follower, down] {
+        // Use the metrics: without a leader, the nodes may be unable to authenticate a status
+        // request.
+        let http = cluster.nodes[index].http;
+        eventually("the node is listening", async || TcpStream::connect(http).ok()).await;
         let scrape = crate::cluster::http::get(http, "/metrics");
         let leads = crate::cluster::http::sample(&scrape, "chainfire_raft_is_leader");
-        assert_eq!(leads, Some(0.0), "nobody leads without the write");
+        assert_eq!(leads, Some(0.0), "no node may lead without the write");
     }
     cluster.nodes[leader].start();
-    for place in 0..3 {
-        cluster.nodes[place].wait_ready();
+    for index in 0..3 {
+        cluster.nodes[index].wait_ready();
     }
     cluster.wait_converged().await;
-    for place in 0..3 {
-        let found = cluster.client_of(place).get(key.clone()).await.expect("answered");
-        assert!(found.is_some(), "node {place} has the write");
+    for index in 0..3 {
+        let found = cluster.client_of(index).get(key.clone()).await.expect("a response");
+        assert!(found.is_some(), "node {index} has the write");
     }
     cluster.nodes[follower].wait_logged("the log has recovered its lost entries").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
-async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it_again() {
+async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_them() {
     let mut cluster = Cluster::new(3);
-    let holds = ["0", "1", "2"].map(|place| Holds::new(&cluster.directory().join(place)));
+    let holds = ["0", "1", "2"].map(|index| Holds::new(&cluster.directory().join(index)));
     // Only the leader that received the acknowledgement can notice, so it must stay the leader.
     for (node, holds) in cluster.nodes.iter_mut().zip(&holds) {
-        holds.govern(node);
+        holds.attach(node);
         node.set_config(
             "[raft]\nelection_timeout_min_ms = 4000\nelection_timeout_max_ms = 5000\n\
              quorum_loss_probe_interval_ms = 12000\n",
@@ -160,20 +160,20 @@ async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it
     holds[follower].release("state.before_commit");
     assert!(flip_in_log(&cluster.nodes[follower].data_dir, value));
     cluster.nodes[follower].restart();
-    assert!(says_that_it_lost_entries(&cluster.nodes[follower]));
+    assert!(reports_lost_entries(&cluster.nodes[follower]));
     cluster.wait_converged().await;
     cluster.nodes[leader].wait_logged("lost acknowledged log entries").await;
-    let id = cluster.status_of(follower).await.expect("it answers").node_id;
+    let id = cluster.status_of(follower).await.expect("the node responds").node_id;
     let lost = format!("chainfire_raft_follower_lost_entries_total{{peer=\"{id}\"}}");
     assert_eq!(metric(&cluster.nodes[leader], &lost), 1.0);
-    // It counts again: with the third one gone, writes need it.
+    // The follower counts toward the quorum again: with the third node down, writes need it.
     cluster.nodes[other].kill();
     cluster.client().put("after", "value").await.expect("acknowledged");
-    let found = cluster.client_of(follower).get(key.clone()).await.expect("answered");
-    assert!(found.is_some(), "it has the write again");
+    let found = cluster.client_of(follower).get(key.clone()).await.expect("a response");
+    assert!(found.is_some(), "the follower has recovered the write");
 }
 
-/// Nobody else has what it lost: it says so and what to do, and does not go on without it.
+/// No other member has the lost write, so the node reports the loss with advice and exits.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     let mut cluster = Cluster::start(1);
@@ -182,17 +182,18 @@ async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
     let log = cluster.nodes[0].log();
     assert!(log.contains("lost acknowledged entries and no other member has them"), "{log}");
-    assert!(log.contains("docs/faults.md"), "it says where to read on: {log}");
-    // It is so again, and not forgotten by having been told once.
+    assert!(log.contains("docs/faults.md"), "the error must point to the manual: {log}");
+    // The next start fails too. Reporting the loss does not clear it.
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
 }
 
-/// A new single node that was killed right after a put of `bytes` random bytes, which only its log has.
+/// Starts a new single node and kills it right after a put of `bytes` random bytes, which only its
+/// log has.
 async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
     let mut cluster = Cluster::new(1);
     let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[0]);
+    holds.attach(&mut cluster.nodes[0]);
     holds.hold("state.before_commit");
     cluster.start_all();
     wait_for_segments(&cluster).await;
@@ -210,7 +211,7 @@ async fn a_new_node_serves_its_first_put_without_either_control_file() {
         std::fs::remove_file(cluster.nodes[0].data_dir.join(name)).expect("removed");
         cluster.nodes[0].restart();
         assert!(
-            cluster.client().get("key").await.expect("read").expect("it is there").value == value
+            cluster.client().get("key").await.expect("read").expect("it exists").value == value
         );
     }
 }
@@ -228,10 +229,7 @@ async fn a_single_node_survives_damage_to_log_entries_that_it_has_applied() {
     cluster.nodes[0].restart();
     cluster.nodes[0].wait_logged("dropped damaged log entries that the state has applied").await;
     for (key, value) in [("old", "applied long ago"), ("new", "just written")] {
-        assert_eq!(
-            cluster.client().get(key).await.expect("read").expect("it is there").value,
-            value
-        );
+        assert_eq!(cluster.client().get(key).await.expect("read").expect("it exists").value, value);
     }
 }
 
@@ -249,16 +247,16 @@ async fn a_new_single_node_without_its_journal_refuses_to_start() {
     }
 }
 
-/// Both control files of a follower, zeroed: its vote and its state are what is left.
+/// Both control files of a follower are zeroed, which leaves only its vote and its state.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_log_is_damaged_makes_it_anew_behind_its_state() {
+async fn a_member_whose_log_is_corrupt_rebuilds_it_after_its_state() {
     let mut cluster = Cluster::start(3);
     wait_for_segments(&cluster).await;
     cluster.client().put("before", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    // A snapshot that ends before the new log will begin, and which is of no use to anybody then.
+    // This snapshot ends before the start of the rebuilt log, so it will be unusable.
     cluster.client_of(follower).snapshot().open().await.expect("written");
     cluster.client().put("later", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
@@ -270,13 +268,13 @@ async fn a_member_whose_log_is_damaged_makes_it_anew_behind_its_state() {
     cluster.nodes[follower].restart();
     assert!(cluster.nodes[follower].log().contains("is rebuilt after the state"));
     cluster.wait_converged().await;
-    // It votes and counts again.
+    // The follower votes and counts toward the quorum again.
     cluster.nodes[leader].kill();
     cluster.client().put("after", "value").await.expect("acknowledged");
-    for place in [follower, other] {
+    for index in [follower, other] {
         for key in ["before", "later", "meanwhile", "after"] {
-            let found = cluster.client_of(place).get(key).await.expect("answered");
-            assert!(found.is_some(), "node {place} has {key}");
+            let found = cluster.client_of(index).get(key).await.expect("a response");
+            assert!(found.is_some(), "node {index} has {key}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of who is a member.
+//! Membership changes.
 
 use chainfire::client::{ChangeMember, Client, Error};
 use chainfire::types::MemberRole;
@@ -10,21 +10,21 @@ use crate::cluster::harness::{Cluster, Load};
 
 async fn refusal(change: ChangeMember) -> String {
     match change.await {
-        Ok(node) => panic!("it was done, to node {node}"),
+        Ok(node) => panic!("the change of node {node} was accepted"),
         Err(error @ Error::Failed(_)) => error.to_string(),
         Err(error) => panic!("{error}"),
     }
 }
 
 async fn voters(client: &Client) -> Vec<u64> {
-    let members = client.cluster().members().await.expect("answered");
+    let members = client.cluster().members().await.expect("a response");
     let voters = members.into_iter().filter(|member| member.role == MemberRole::Voter);
     voters.map(|member| member.id).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let first = cluster.client();
     let load = Load::start(&first, "load/", 4);
     load.wait_for_more(50).await;
@@ -32,7 +32,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
         cluster.join(name);
         load.wait_for_more(20).await;
     }
-    // A client of all nodes goes on whoever leaves.
+    // A client with all endpoints keeps working whichever node is removed.
     let written = load.finish().await;
     assert!(written.failed.is_empty(), "{:?}", written.failed);
     let client = cluster.client();
@@ -42,8 +42,12 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
     for _ in 0..2 {
         let leader = cluster.leader().await;
         let name = cluster.nodes[leader].name.clone();
-        client.cluster().remove(&name).await.expect("it hands over and leaves");
-        assert_eq!(cluster.nodes[leader].wait_exit().code(), Some(13), "{name} says so");
+        client
+            .cluster()
+            .remove(&name)
+            .await
+            .expect("the leader transfers leadership and is removed");
+        assert_eq!(cluster.nodes[leader].wait_exit().code(), Some(13), "{name} exits as removed");
         assert!(cluster.nodes[leader].log().contains("was removed from the cluster"));
         cluster.nodes.remove(leader);
         load.wait_for_more(50).await;
@@ -52,9 +56,9 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
     assert!(more.failed.is_empty(), "{:?}", more.failed);
     assert_eq!(voters(&cluster.client()).await.len(), 3);
     cluster.wait_converged().await;
-    for place in 0..cluster.nodes.len() {
-        written.check(&cluster.client_of(place), "load/").await;
-        more.check(&cluster.client_of(place), "more/").await;
+    for index in 0..cluster.nodes.len() {
+        written.check(&cluster.client_of(index), "load/").await;
+        more.check(&cluster.client_of(index), "more/").await;
     }
 }
 
@@ -65,10 +69,10 @@ async fn every_member_is_replaced_one_after_the_other() {
     client.put("key", "value").await.expect("acknowledged");
     for round in 1..=3 {
         let new = format!("m{round}");
-        let place = cluster.add_joining(&new);
-        cluster.nodes[place].set_config("learner = true\n");
-        cluster.nodes[place].start();
-        cluster.nodes[place].wait_ready();
+        let index = cluster.add_joining(&new);
+        cluster.nodes[index].set_config("learner = true\n");
+        cluster.nodes[index].start();
+        cluster.nodes[index].wait_ready();
         let client = cluster.client();
         let old = format!("n{round}");
         client.cluster().replace(&old, new).await.expect("replaced");
@@ -78,12 +82,12 @@ async fn every_member_is_replaced_one_after_the_other() {
     }
     let client = cluster.client();
     assert_eq!(voters(&client).await, [4, 5, 6]);
-    // What is done already is answered the same, however often it is asked for.
-    assert_eq!(client.cluster().remove("1").await.expect("it has left"), 1);
+    // Repeating a completed change returns the same result.
+    assert_eq!(client.cluster().remove("1").await.expect("the member is already removed"), 1);
     assert_eq!(client.cluster().replace("2", "m2").await.expect("it was replaced"), 5);
     let message = refusal(client.cluster().remove("7")).await;
     assert!(message.contains("there is no member 7"), "{message}");
-    assert_eq!(client.get("key").await.expect("answered").expect("there").value, "value");
+    assert_eq!(client.get("key").await.expect("a response").expect("it exists").value, "value");
     client.put("key", "new").await.expect("acknowledged");
 }
 
@@ -99,11 +103,11 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
     assert!(message.contains("2 of the 2 voters would have to be alive and 1 are"), "{message}");
     let message = refusal(client.cluster().remove(&name)).await;
     assert!(message.contains("--force"), "{message}");
-    // The dead one may go: that makes the cluster better.
+    // Removing the dead member is allowed, because the remaining voters are all alive.
     let dead = cluster.nodes.remove(dead);
     client.cluster().remove(&dead.name).await.expect("removed");
     assert_eq!(voters(&client).await.len(), 2);
-    client.put("key", "value").await.expect("the two go on");
+    client.put("key", "value").await.expect("the remaining voters serve");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,16 +132,16 @@ async fn a_replacement_needs_a_voter_and_then_a_running_learner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_removals_at_once_the_one_that_would_lose_the_quorum_is_refused() {
+async fn of_two_concurrent_removals_the_one_that_would_lose_the_quorum_is_refused() {
     let cluster = Cluster::start(4);
     let leader = cluster.leader().await;
-    let others: Vec<usize> = (0..4).filter(|place| *place != leader).collect();
+    let others: Vec<usize> = (0..4).filter(|index| *index != leader).collect();
     let (frozen, [one, other]) = (others[0], [others[1], others[2]]);
     cluster.nodes[frozen].pause();
-    // Each alone leaves two of three that are there; both together one of two.
-    let remove = |place: usize| {
+    // Either removal alone leaves two of three voters alive. Both together would leave one of two.
+    let remove = |index: usize| {
         let client = cluster.client_of(leader);
-        let node = cluster.nodes[place].name.clone();
+        let node = cluster.nodes[index].name.clone();
         async move { client.cluster().remove(node).await }
     };
     let (first, second) = tokio::join!(remove(one), remove(other));
@@ -147,21 +151,21 @@ async fn of_two_removals_at_once_the_one_that_would_lose_the_quorum_is_refused()
     assert_eq!(refusals.len(), 1, "{outcomes:?}");
     assert!(refusals[0].contains("would have to be alive and"), "{refusals:?}");
     let client = cluster.client_of(leader);
-    client.put("after", "x").await.expect("a majority of those who vote is there");
+    client.put("after", "x").await.expect("a quorum is available");
     assert_eq!(voters(&client).await.len(), 3);
     cluster.nodes[frozen].resume();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_that_lags_is_not_promoted() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     let learner = cluster.add_joining("n2");
     cluster.nodes[learner].set_config("learner = true\n");
     cluster.nodes[learner].start();
     cluster.nodes[learner].wait_ready();
     cluster.nodes[learner].pause();
-    // One after the other: what is written together shares an entry.
+    // Write sequentially, because concurrent writes share a log entry.
     let load = Load::start(&client, "load/", 1);
     load.wait_for_more(1_100).await;
     let promote = || client.cluster().promote("n2").force(true);
@@ -169,7 +173,7 @@ async fn a_learner_that_lags_is_not_promoted() {
     assert!(message.contains("entries, more than 1000"), "{message}");
     load.finish().await;
     cluster.nodes[learner].resume();
-    eventually("it has caught up and is promoted", async || promote().await.ok()).await;
+    eventually("the learner catches up and is promoted", async || promote().await.ok()).await;
     assert_eq!(voters(&client).await, [1, 2]);
     client.cluster().demote("n2").await.expect("demoted");
     assert_eq!(voters(&client).await, [1]);
@@ -181,33 +185,33 @@ async fn a_learner_that_lags_is_not_promoted() {
 async fn a_wiped_node_is_refused_under_its_old_id_by_members_that_were_restarted() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("acknowledged");
-    // Every node has said who it is before the others forget what they saw.
-    eventually("all have published", async || {
+    // Every node must have published its identity before the restart clears the others' memory.
+    eventually("all members have published their addresses", async || {
         let members = cluster.client().cluster().members().await.ok()?;
         members.iter().all(|member| !member.client_addr.is_empty()).then_some(())
     })
     .await;
     cluster.nodes[2].kill();
-    std::fs::remove_dir_all(&cluster.nodes[2].data_dir).expect("its own directory");
-    for place in 0..2 {
-        cluster.nodes[place].kill();
+    std::fs::remove_dir_all(&cluster.nodes[2].data_dir).expect("removed");
+    for index in 0..2 {
+        cluster.nodes[index].kill();
     }
-    for place in 0..2 {
-        cluster.nodes[place].start();
+    for index in 0..2 {
+        cluster.nodes[index].start();
     }
-    for place in 0..2 {
-        cluster.nodes[place].wait_ready();
+    for index in 0..2 {
+        cluster.nodes[index].wait_ready();
     }
     cluster.nodes[2].start();
     assert_eq!(cluster.nodes[2].wait_exit().code(), Some(14));
-    assert!(cluster.nodes[2].log().contains("start it with --join"), "it is told what to do");
+    assert!(cluster.nodes[2].log().contains("start it with --join"), "the error must give advice");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_data_directory_is_refused_while_the_original_runs() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     cluster.join("n2");
-    let published = eventually("it has published", async || {
+    let published = eventually("the member has published its address", async || {
         let members = cluster.client().cluster().members().await.ok()?;
         members.iter().all(|member| !member.client_addr.is_empty()).then_some(())
     });
@@ -216,7 +220,7 @@ async fn a_copy_of_a_data_directory_is_refused_while_the_original_runs() {
     let copy = cluster.add_joining("n2");
     let (from, to) = (cluster.nodes[1].data_dir.clone(), cluster.directory().join("copy"));
     let copied = std::process::Command::new("cp").arg("-r").arg(&from).arg(&to).status();
-    assert!(copied.expect("cp is there").success());
+    assert!(copied.expect("cp is installed").success());
     cluster.nodes[copy].data_dir = to;
     cluster.nodes[1].start();
     cluster.nodes[1].wait_accepted().await;
@@ -227,8 +231,8 @@ async fn a_copy_of_a_data_directory_is_refused_while_the_original_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_moved_is_found_again_and_leadership_moves_on_request() {
-    let mut cluster = Cluster::of_one();
+async fn a_member_with_a_new_address_is_reached_again_and_leadership_moves_on_request() {
+    let mut cluster = Cluster::single_node();
     cluster.join("n2");
     cluster.join("n3");
     cluster.nodes[2].kill();
@@ -237,12 +241,12 @@ async fn a_member_that_moved_is_found_again_and_leadership_moves_on_request() {
     cluster.nodes[2].wait_ready();
     let client = cluster.client();
     let here = cluster.nodes[2].peer.to_string();
-    eventually("its new address is known", async || {
+    eventually("the new address is listed", async || {
         let members = client.cluster().members().await.ok()?;
         (members[2].peer_addr == here).then_some(())
     })
     .await;
-    let moved = eventually("it leads", async || {
+    let moved = eventually("leadership is held", async || {
         let to = Some("n3".to_owned());
         client.cluster().move_leader(to).await.ok()
     });
@@ -253,11 +257,11 @@ async fn a_member_that_moved_is_found_again_and_leadership_moves_on_request() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_a_dead_leader_left_half_done_is_completed() {
+async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());
     for node in &mut cluster.nodes {
-        holds.govern(node);
+        holds.attach(node);
     }
     cluster.start_all();
     let client = cluster.client();
@@ -266,9 +270,9 @@ async fn a_change_that_a_dead_leader_left_half_done_is_completed() {
     let follower = (cluster.leader().await + 1) % 3;
     let demoted = cluster.nodes[follower].name.clone();
     holds.hold("membership.joint");
-    let asked = tokio::spawn(client.cluster().demote(&demoted).into_future());
-    let victim = cluster.place_of(holds.wait_reached("membership.joint").await);
-    asked.abort();
+    let request = tokio::spawn(client.cluster().demote(&demoted).into_future());
+    let victim = cluster.index_of(holds.wait_reached("membership.joint").await);
+    request.abort();
     cluster.nodes[victim].kill();
     holds.release("membership.joint");
     cluster.nodes[victim].start();
@@ -279,7 +283,7 @@ async fn a_change_that_a_dead_leader_left_half_done_is_completed() {
         (learner.role == MemberRole::Learner).then_some(())
     })
     .await;
-    client.put("key", "again").await.expect("the cluster goes on");
+    client.put("key", "again").await.expect("the cluster serves");
     let completed =
         cluster.nodes.iter().any(|node| node.log().contains("unfinished membership change"));
     assert!(completed, "a later leader completed it");
@@ -287,11 +291,11 @@ async fn a_change_that_a_dead_leader_left_half_done_is_completed() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replacement_whose_leader_died_leaves_no_voter_less_and_is_completed() {
+async fn a_replacement_whose_leader_died_is_completed_with_the_same_number_of_voters() {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());
     for node in &mut cluster.nodes {
-        holds.govern(node);
+        holds.attach(node);
     }
     cluster.start_all();
     let new = cluster.add_joining("m1");
@@ -303,16 +307,16 @@ async fn a_replacement_whose_leader_died_leaves_no_voter_less_and_is_completed()
     let old = (leader + 1) % 3;
     let (name, id) = (cluster.nodes[old].name.clone(), old as u64 + 1);
     holds.hold("membership.joint");
-    let asked = tokio::spawn(client.cluster().replace(name, "m1").into_future());
-    let leader = cluster.place_of(holds.wait_reached("membership.joint").await);
+    let request = tokio::spawn(client.cluster().replace(name, "m1").into_future());
+    let leader = cluster.index_of(holds.wait_reached("membership.joint").await);
     cluster.nodes[leader].kill();
     holds.release("membership.joint");
-    // The client asks the next leader again by itself, which has completed the change by then.
-    assert_eq!(asked.await.expect("no panic").expect("replaced"), 4);
+    // The client retries at the next leader, which has completed the change by then.
+    assert_eq!(request.await.expect("no panic").expect("replaced"), 4);
     assert_eq!(cluster.nodes[old].wait_exit().code(), Some(13));
     cluster.nodes[leader].start();
     cluster.nodes[leader].wait_ready();
     let expected: Vec<u64> = (1..=4).filter(|voter| *voter != id).collect();
     assert_eq!(voters(&client).await, expected);
-    client.put("key", "value").await.expect("the cluster goes on");
+    client.put("key", "value").await.expect("the cluster serves");
 }

@@ -1,29 +1,29 @@
-//! What a person is told who types something else than the program expects, or what etcdctl expects.
+//! The messages that a user gets for mistaken commands, including those written for etcdctl.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 
 use crate::cluster::harness::{Cluster, chainfire_with_input};
 
-/// What was typed with which standard input, the exit code, and a part of what was said.
-type Typed<'a> = (&'a str, &'a str, i32, &'a str);
+/// A command line, its standard input, the expected exit code, and a part of the expected output.
+type Case<'a> = (&'a str, &'a str, i32, &'a str);
 
-/// Types each line after the other. Words are parted by spaces.
-fn type_all(cluster: &Cluster, typed: &[Typed<'_>]) {
-    for (line, input, code, said) in typed {
+/// Runs the cases in order. Arguments are separated by spaces.
+fn check_cases(cluster: &Cluster, cases: &[Case<'_>]) {
+    for (line, input, code, expected) in cases {
         let endpoints = cluster.endpoints();
         let words = ["--endpoints", &endpoints].into_iter().chain(line.split(' '));
         let output = chainfire_with_input(&words.collect::<Vec<_>>(), input.as_bytes());
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("valid UTF-8");
         assert_eq!(output.status.code(), Some(*code), "{line}: {text}");
-        assert!(text.contains(said), "{line}: {text}");
+        assert!(text.contains(expected), "{line}: {text}");
     }
 }
 
 #[test]
 fn missing_credentials_are_not_blamed_on_stopped_nodes() {
     let cluster = Cluster::start(1);
-    type_all(
+    check_cases(
         &cluster,
         &[
             ("--credentials none get k", "", 1, "chainfire: authentication failed: "),
@@ -34,9 +34,9 @@ fn missing_credentials_are_not_blamed_on_stopped_nodes() {
 }
 
 #[test]
-fn habits_of_etcdctl_do_no_harm() {
+fn etcdctl_syntax_works_or_fails_with_advice() {
     let cluster = Cluster::start(3);
-    type_all(
+    check_cases(
         &cluster,
         &[
             ("put k", "", 2, "standard input is empty, so nothing was stored"),
@@ -63,22 +63,22 @@ fn habits_of_etcdctl_do_no_harm() {
 }
 
 #[test]
-fn an_export_replaces_nothing_unasked() {
+fn an_export_overwrites_no_file_without_force() {
     let cluster = Cluster::start(1);
-    let (there, link) = (cluster.directory().join("there"), cluster.directory().join("link"));
-    fs::write(&there, "old").expect("written");
-    symlink(&there, &link).expect("made");
+    let (target, link) = (cluster.directory().join("there"), cluster.directory().join("link"));
+    fs::write(&target, "old").expect("written");
+    symlink(&target, &link).expect("created");
     let to_link = format!("export {}", link.display());
-    type_all(
+    check_cases(
         &cluster,
         &[
             (&to_link, "", 1, "--force"),
             ("export /dev/null", "", 0, "exported"),
-            // A pipe, which has no path of its own.
+            // Standard output is a pipe here, so it has no path of its own.
             ("export /dev/stdout", "", 0, "exported"),
         ],
     );
-    assert_eq!(fs::read_to_string(&there).expect("there"), "old");
-    type_all(&cluster, &[(&format!("{to_link} --force"), "", 0, "exported")]);
-    assert!(fs::symlink_metadata(&link).expect("there").is_symlink());
+    assert_eq!(fs::read_to_string(&target).expect("it exists"), "old");
+    check_cases(&cluster, &[(&format!("{to_link} --force"), "", 0, "exported")]);
+    assert!(fs::symlink_metadata(&link).expect("it exists").is_symlink());
 }

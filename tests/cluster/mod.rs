@@ -1,26 +1,25 @@
-//! Clusters of real processes on loopback: started, killed, paused, restarted, and asked.
+//! Tests that start, kill, pause and restart clusters of real processes on loopback.
 //!
-//! Every test has its own nodes, ports and directories; the processes end with the test, also when
-//! it panics. Nothing here waits for time to pass: it waits for a line, an answer or an exit, and
-//! gives up, with the nodes' logs, after [`chainfire::wait::WAIT_MAX`].
+//! Each test has its own nodes, ports and directories. Its processes are killed when it ends, even
+//! if it panics. Tests wait for conditions, such as a log line, a response or an exit. A wait fails
+//! after [`chainfire::wait::WAIT_MAX`] and prints the nodes' logs.
 
-// Without debug assertions no node can be held, and what does so is not tested.
+// Holding a node at a failpoint needs debug assertions. Without them, those tests are skipped.
 #[cfg_attr(not(debug_assertions), allow(dead_code, unused_imports))]
 mod harness;
 
 mod access;
 mod addresses;
-
 mod backup;
 mod bad_input;
-mod bounded;
-mod defragmenting;
-mod distances;
+mod batching;
+mod bootstrap;
+mod defragment;
 mod doctor;
 mod du_and_search;
-
 mod etcd_clients;
 mod etcd_command;
+mod etcd_import;
 mod etcd_limits;
 mod etcd_members;
 mod etcd_monitoring;
@@ -28,28 +27,28 @@ mod etcd_range_stream;
 mod etcd_sizes;
 mod etcd_streams;
 mod failover;
-mod fallen_behind;
 mod files;
-mod filled_by_hand;
-mod founding;
+mod floods;
 mod guide;
-mod heal;
 mod http;
 mod identity;
 mod join;
 #[cfg(debug_assertions)]
 mod join_faults;
-mod lasting;
-mod leasing;
-mod locking;
+mod lagging_follower;
+mod large_deletes_and_quota;
+mod leases;
+mod locks;
 mod log_limit;
 mod logging;
 mod lost_entries;
 mod membership;
 mod messages;
-mod moving;
 mod packages;
 mod pause;
+mod persistent_faults;
+mod preseeded;
+mod repair;
 mod restart;
 mod retry;
 mod rollback;
@@ -57,17 +56,16 @@ mod rotation;
 mod scoped;
 mod shutdown;
 mod signing;
-mod slow;
+mod slow_links;
+#[cfg(debug_assertions)]
+mod snapshot_streams;
 #[cfg(debug_assertions)]
 mod space;
 #[cfg(debug_assertions)]
-mod spare;
-mod strangers;
+mod spare_follower;
 #[cfg(debug_assertions)]
-mod streams;
-mod together;
-#[cfg(debug_assertions)]
-mod trouble;
+mod stream_faults;
+mod traces;
 mod trust;
 mod typed_input;
-mod watching;
+mod watches;

@@ -1,4 +1,4 @@
-//! A real data set goes in and comes out: the records of every package on this machine.
+//! Imports and exports a real data set: the records of every package on this machine.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +23,7 @@ const FIELDS: &[&str] = &[
     "Description",
 ];
 
-/// One key a package field: `packages/NAME/FIELD`.
+/// Returns one key per package field: `packages/NAME/FIELD`.
 fn records() -> BTreeMap<String, String> {
     let fields: Vec<String> = FIELDS.iter().map(|field| format!("${{{field}}}")).collect();
     let format = format!("${{Package}}:${{Architecture}}\u{1}{}\u{2}", fields.join("\u{1}"));
@@ -42,9 +42,9 @@ fn records() -> BTreeMap<String, String> {
     pairs.collect()
 }
 
-/// On a machine that is no Debian: one key a field of every package this crate is built from.
+/// The fallback without dpkg: one key per field of each package in `Cargo.lock`.
 fn records_of_the_lock_file() -> BTreeMap<String, String> {
-    println!("no dpkg-query here: the packages of Cargo.lock stand in");
+    println!("dpkg-query is not installed; using the packages of Cargo.lock");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.lock");
     let text = fs::read_to_string(path).expect("the lock file");
     let records = text.split("[[package]]").enumerate().skip(1);
@@ -66,7 +66,7 @@ fn as_lines(records: &BTreeMap<String, String>) -> String {
 fn from_lines(text: &str) -> BTreeMap<String, String> {
     let decoded = |line: &serde_json::Value, field: &str| {
         let bytes = BASE64.decode(line[field].as_str().expect("base64")).expect("base64");
-        String::from_utf8(bytes).expect("it was text")
+        String::from_utf8(bytes).expect("valid UTF-8")
     };
     let pairs = text.lines().map(|line| {
         let line = serde_json::from_str(line).expect("a line of JSON");
@@ -83,22 +83,25 @@ async fn the_export_equals_the_import_after_every_node_was_killed() {
     assert!(records.len() > 1_000, "only {} records", records.len());
     let file = cluster.directory().join("packages.jsonl");
     fs::write(&file, as_lines(&records)).expect("writable");
-    let file = file.to_str().expect("a path of ours");
+    let file = file.to_str().expect("a UTF-8 path");
 
     let imported = chainfire(&["--endpoints", &endpoints, "--timeout", "60s", "import", file]);
     assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
 
-    // Ranges, through each node.
+    // Read ranges through each node.
     let (first, value) = records.first_key_value().expect("there are records");
     let package = first.rsplit_once('/').expect("a key has parts").0.to_owned() + "/";
-    for place in 0..3 {
-        let client = cluster.client_of(place);
-        let response = client.prefix(package.clone()).await.expect("answered");
+    for index in 0..3 {
+        let client = cluster.client_of(index);
+        let response = client.prefix(package.clone()).await.expect("a response");
         let expected =
             records.range(package.clone()..).take_while(|(k, _)| k.starts_with(&package));
         assert_eq!(response.kvs.len(), expected.count());
-        assert_eq!(client.get(first.clone()).await.expect("answered").expect("there").value, value);
-        assert_eq!(dump(&client).await.expect("answered").len(), records.len());
+        assert_eq!(
+            client.get(first.clone()).await.expect("a response").expect("it exists").value,
+            value
+        );
+        assert_eq!(dump(&client).await.expect("a response").len(), records.len());
     }
 
     for node in &mut cluster.nodes {
@@ -106,7 +109,7 @@ async fn the_export_equals_the_import_after_every_node_was_killed() {
     }
     cluster.start_all();
     let out = cluster.directory().join("exported.jsonl");
-    let out = out.to_str().expect("a path of ours");
+    let out = out.to_str().expect("a UTF-8 path");
     let exported = chainfire(&["--endpoints", &endpoints, "--timeout", "60s", "export", out]);
     assert!(exported.status.success(), "{}", String::from_utf8_lossy(&exported.stderr));
     let back = from_lines(&fs::read_to_string(out).expect("the export"));

@@ -1,4 +1,4 @@
-//! A leader that is frozen and wakes up in a world that went on without it.
+//! Leaders and followers that are paused with SIGSTOP and later resumed.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use crate::cluster::harness::Cluster;
 /// Several election timeouts.
 const PAUSE: Duration = Duration::from_secs(3);
 const READERS: usize = 32;
-/// Shorter than a leader waits for the answer of one voter.
+/// This is shorter than a leader waits for the response of one voter.
 const READ_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_paused_answers_no_stale_read() {
+async fn a_leader_that_was_paused_serves_no_stale_read() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
-    client.put("key", "old").await.expect("the cluster is whole");
+    client.put("key", "old").await.expect("the cluster is healthy");
     let leader = cluster.leader().await;
     let direct = cluster.client_of(leader);
-    // Opens the connection, so that the reads below are in its buffers when it wakes up.
-    direct.get("key").await.expect("the leader answers");
+    // Open the connection now, so that the reads below are in the leader's buffers when it resumes.
+    direct.get("key").await.expect("the leader responds");
 
     cluster.nodes[leader].pause();
     let readers: Vec<_> = (0..READERS)
@@ -35,15 +35,15 @@ async fn a_leader_that_was_paused_answers_no_stale_read() {
 
     let mut answered = 0;
     for reader in readers {
-        // Not to answer is allowed; to answer with what was is not.
+        // A read may fail, but it must not return the old value.
         if let Ok(pair) = reader.await.expect("no reader panics") {
-            assert_eq!(pair.expect("it was put").value, "new");
+            assert_eq!(pair.expect("the key exists").value, "new");
             answered += 1;
         }
     }
-    // And it serves again: as a follower, with the truth.
-    let pair = direct.get("key").await.expect("it is a follower of the others now");
-    assert_eq!(pair.expect("it was put").value, "new");
+    // The old leader serves again as a follower, and returns the new value.
+    let pair = direct.get("key").await.expect("the old leader serves as a follower");
+    assert_eq!(pair.expect("the key exists").value, "new");
     println!("{answered} of {READERS} reads sent to the paused leader were answered");
 }
 
@@ -53,14 +53,14 @@ async fn a_paused_follower_catches_up_without_an_election() {
     let client = cluster.client();
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
-    let term = cluster.status_of(leader).await.expect("the leader answers").term;
+    let term = cluster.status_of(leader).await.expect("the leader responds").term;
     cluster.nodes[follower].pause();
     for number in 0..100 {
         client.put(format!("key-{number}"), "value").await.expect("two are a majority");
     }
     cluster.nodes[follower].resume();
     cluster.wait_converged().await;
-    let status = cluster.status_of(leader).await.expect("the leader answers");
+    let status = cluster.status_of(leader).await.expect("the leader responds");
     assert_eq!(status.leader_id, Some(status.node_id));
     assert_eq!(status.term, term, "a pre-vote is not granted while the leader lives");
 }
@@ -68,15 +68,15 @@ async fn a_paused_follower_catches_up_without_an_election() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_reads_without_waiting_for_a_paused_follower() {
     let cluster = Cluster::start(3);
-    cluster.client().put("key", "value").await.expect("the cluster is whole");
+    cluster.client().put("key", "value").await.expect("the cluster is healthy");
     let leader = cluster.leader().await;
     let direct = cluster.client_of(leader);
-    direct.get("key").await.expect("the leader answers");
-    // One of the two is whom the leader would ask.
+    direct.get("key").await.expect("the leader responds");
+    // The leader would normally confirm the read with one of the two, so try both.
     for follower in [(leader + 1) % 3, (leader + 2) % 3] {
         cluster.nodes[follower].pause();
         let read = direct.get("key").timeout(READ_MAX);
-        let pair = read.await.expect("two are a majority").expect("it was put");
+        let pair = read.await.expect("two are a majority").expect("the key exists");
         assert_eq!(pair.value, "value");
         cluster.nodes[follower].resume();
         cluster.wait_converged().await;
@@ -84,7 +84,7 @@ async fn a_leader_reads_without_waiting_for_a_paused_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spare_follower_takes_the_place_of_a_paused_one() {
+async fn a_spare_follower_replaces_a_paused_one_in_the_quorum() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     let direct = cluster.client_of(leader);

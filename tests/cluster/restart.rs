@@ -1,4 +1,4 @@
-//! Nodes that start again: on their own directory, and on one that is not for them.
+//! Restarts on a node's own data directory, and on directories that it must reject.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ async fn all_nodes_killed_under_load_lose_nothing_acknowledged() {
             node.kill();
         }
         cluster.start_all();
-        // The same writers go on with the cluster that came back.
+        // The same writers continue with the restarted cluster.
         load.wait_for_more(50).await;
         load.finish().await.check(&client, &prefix).await;
     }
@@ -36,13 +36,13 @@ async fn a_single_node_keeps_what_it_acknowledged() {
     }
 }
 
-/// Starts a node that must refuse, and gives the one line that says why.
+/// Starts a node that must fail to start, and returns the last line of its log.
 fn refusal(node: &mut Node) -> String {
     node.start();
     let status = node.wait_exit();
     assert!(!status.success(), "the node should have refused");
     let log = node.log();
-    let line = log.lines().last().expect("a refusal says why").to_owned();
+    let line = log.lines().last().expect("an error line").to_owned();
     assert!(!log.contains("panicked"), "{log}");
     line
 }
@@ -61,7 +61,7 @@ fn a_directory_of_a_newer_release_is_refused() {
 
     let line = refusal(node);
     assert!(line.contains("newer") || line.contains("format 9"), "{line}");
-    assert!(line.contains("upgrade"), "it says what to do: {line}");
+    assert!(line.contains("upgrade"), "the error must give advice: {line}");
 
     fs::write(&format, b"not a format\n").expect("writable");
     let line = refusal(node);
@@ -81,7 +81,7 @@ fn a_directory_of_another_cluster_is_refused() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused_and_its_user_goes_on() {
+fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
     let mut cluster = Cluster::start(1);
     let mut second = Node::new("n1", &cluster.directory().join("elsewhere"));
     fs::create_dir(cluster.directory().join("elsewhere")).expect("writable");
@@ -92,7 +92,7 @@ fn a_directory_in_use_is_refused_and_its_user_goes_on() {
 }
 
 #[tokio::test]
-async fn a_corrupt_log_is_named_and_refused() {
+async fn a_corrupt_log_is_reported_and_refused() {
     let mut cluster = Cluster::start(1);
     crate::cluster::lost_entries::wait_for_segments(&cluster).await;
     let node = &mut cluster.nodes[0];

@@ -6,7 +6,7 @@ use crate::cluster::harness::{Cluster, Load};
 async fn a_retry_through_failovers_applies_once() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
-    let before = client.put("first", "write").await.expect("the cluster is whole").revision;
+    let before = client.put("first", "write").await.expect("the cluster is healthy").revision;
     let load = Load::start(&client, "load", 32);
     for _ in 0..3 {
         load.wait_for_more(100).await;
@@ -19,9 +19,9 @@ async fn a_retry_through_failovers_applies_once() {
     assert!(written.unknown.is_empty(), "{:?}", written.unknown);
     written.check(&client, "load").await;
 
-    // One revision for each write: a write that was applied twice would have taken two.
-    let last = client.get("first").await.expect("the cluster is whole").expect("it was put");
+    // Each write takes one revision. A write that was applied twice would have taken two.
+    let last = client.get("first").await.expect("the cluster is healthy").expect("the key exists");
     assert_eq!(last.version, 1);
-    let after = client.put("last", "write").await.expect("the cluster is whole").revision;
+    let after = client.put("last", "write").await.expect("the cluster is healthy").revision;
     assert_eq!(after - before - 1, written.acknowledged.len() as u64);
 }

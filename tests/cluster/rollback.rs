@@ -10,10 +10,10 @@ use chainfire::types::{KeyRange, Permission, PermissionKind};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::etcd_limits::put;
 use crate::cluster::harness::{Cluster, chainfire, dump, free_address, root_credentials_file};
-use crate::cluster::trouble::grpc::Etcd;
+use crate::cluster::stream_faults::grpc::Etcd;
 use crate::support::launch::PROGRAM;
 
 async fn contents(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
@@ -40,8 +40,8 @@ async fn churn(client: &Client, random: &mut StdRng) -> u64 {
     client.put("app/mark", "").await.expect("put").revision
 }
 
-/// Runs a command at a terminal, and returns when it has asked its question.
-fn asked(cluster: &Cluster, arguments: &str) -> Child {
+/// Runs a command at a terminal, and returns when it shows its confirmation prompt.
+fn run_until_prompt(cluster: &Cluster, arguments: &str) -> Child {
     let line = format!("{PROGRAM} --endpoints {} {arguments}", cluster.endpoints());
     let mut command = Command::new("script");
     command
@@ -66,19 +66,19 @@ fn answer(mut child: Child, text: &str) -> (Option<i32>, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (client, endpoints) = (cluster.client(), cluster.endpoints());
     let run = |arguments: &[&str]| chainfire(&[&["--endpoints", &endpoints], arguments].concat());
     let mut random = StdRng::seed_from_u64(7);
     let grant = async || client.leases().grant(Duration::from_secs(600)).await.expect("granted").id;
-    let (kept, ended) = (grant().await, grant().await);
+    let (kept, revoked) = (grant().await, grant().await);
     client.put("app/kept", "1").lease(kept).await.expect("put");
-    client.put("app/lock", "1").lease(ended).await.expect("put");
+    client.put("app/lock", "1").lease(revoked).await.expect("put");
     let revision = churn(&client, &mut random).await.to_string();
     let mut expected = contents(&client).await;
     expected.retain(|(key, ..)| key != "app/lock");
     expected.push(("other".into(), "new".into(), 0));
-    client.leases().revoke(ended).await.expect("revoked");
+    client.leases().revoke(revoked).await.expect("revoked");
     client.put("app/kept", "1").await.expect("put");
     client.put("other", "new").await.expect("put");
     churn(&client, &mut random).await;
@@ -86,7 +86,7 @@ async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
     let changed = contents(&client).await;
     let unconfirmed = run(&["rollback", "--prefix", "app/", "--rev", &revision]);
     assert_eq!(unconfirmed.status.code(), Some(2), "{unconfirmed:?}");
-    let listed = String::from_utf8(unconfirmed.stdout).expect("text");
+    let listed = String::from_utf8(unconfirmed.stdout).expect("valid UTF-8");
     assert!(listed.contains("update \"app/kept\"\n") && listed.contains("skip   \"app/lock\""));
     assert!(contents(&client).await == changed);
     let applied = run(&["rollback", "--prefix", "app/", "--rev", &revision, "--yes"]);
@@ -95,7 +95,7 @@ async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
 
     let deleted = run(&["del", "", "--prefix"]);
     assert_eq!(deleted.stdout, format!("{}\n", expected.len()).as_bytes());
-    let hint = String::from_utf8(deleted.stderr).expect("text");
+    let hint = String::from_utf8(deleted.stderr).expect("valid UTF-8");
     let before = hint.split_whitespace().last().expect("a revision");
     assert!(run(&["rollback", "--prefix", "", "--rev", before, "-y"]).status.success());
     assert!(contents(&client).await == expected);
@@ -106,18 +106,18 @@ async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminal_is_asked_first_and_a_write_after_the_preview_is_not_overwritten() {
-    let cluster = Cluster::of_one();
+async fn a_terminal_gets_a_prompt_and_a_write_after_the_preview_is_not_overwritten() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let revision = client.put("k", "old").await.expect("put").revision;
     client.put("k", "wrong").await.expect("put");
-    let waiting = asked(&cluster, &format!("rollback k --rev {revision}"));
+    let waiting = run_until_prompt(&cluster, &format!("rollback k --rev {revision}"));
     client.put("k", "concurrent").await.expect("put");
     let (code, shown) = answer(waiting, "y");
     assert!(code == Some(1) && shown.contains("0 of 1 keys: \"k\" was changed"), "{shown}");
-    assert_eq!(answer(asked(&cluster, "del '' --prefix"), "").0, Some(1));
+    assert_eq!(answer(run_until_prompt(&cluster, "del '' --prefix"), "").0, Some(1));
     assert_eq!(client.get("k").await.expect("read").expect("kept").value, "concurrent");
-    assert_eq!(answer(asked(&cluster, "del '' --from-key"), "yes").0, Some(0));
+    assert_eq!(answer(run_until_prompt(&cluster, "del '' --from-key"), "yes").0, Some(0));
     assert_eq!(client.get("k").await.expect("read"), None);
 }
 
@@ -148,14 +148,14 @@ async fn a_value_that_is_too_large_stops_a_rollback_or_an_import_before_the_firs
     assert!(line.contains("line 2: key \"b\""), "{line}");
     assert_eq!(contents(&client).await, []);
 
-    done(&[&rollback[..], &["--yes", "--partial"]].concat());
+    run_ok(&[&rollback[..], &["--yes", "--partial"]].concat());
     let keys: Vec<_> = contents(&client).await.into_iter().map(|(key, ..)| key).collect();
     assert_eq!(keys, ["a", "c", "d"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_the_user_may_not_write_stops_a_rollback_before_the_first_write() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (client, endpoints) = (cluster.client(), cluster.endpoints());
     let (access, file) = (client.access(), cluster.directory().join("ann.toml"));
     access.add_role("a").await.expect("added");
@@ -165,8 +165,9 @@ async fn a_key_that_the_user_may_not_write_stops_a_rollback_before_the_first_wri
     }
     access.add_user("ann").await.expect("added");
     access.grant_role("ann", "a").await.expect("granted");
-    done(&["--endpoints", &endpoints, "key", "create", "ann", "--out", text(&file)]);
-    // A transaction of its own, which would be applied before that of `b` is refused.
+    run_ok(&["--endpoints", &endpoints, "key", "create", "ann", "--out", text(&file)]);
+    // This value needs its own transaction, which would be applied before the one for `b` is
+    // denied.
     client.put("a", vec![0; 600_000]).await.expect("put");
     let revision = client.put("b", "").await.expect("put").revision.to_string();
     client.delete_range(KeyRange::all()).await.expect("deleted");
@@ -175,11 +176,11 @@ async fn a_key_that_the_user_may_not_write_stops_a_rollback_before_the_first_wri
     let rollback = [&ann[..], &["rollback", "--prefix", "", "--rev", &revision, "--yes"]].concat();
     assert!(refused(&rollback).contains("starting with \"b\""));
     assert_eq!(contents(&client).await, []);
-    assert!(done(&[&rollback[..], &["--partial"]].concat()).contains("permission denied"));
+    assert!(run_ok(&[&rollback[..], &["--partial"]].concat()).contains("permission denied"));
     assert_eq!(contents(&client).await.len(), 1);
 }
 
-/// Runs the command that `advice` ends in, and returns its advice.
+/// Runs the undo command at the end of `advice`, and returns the advice that it prints in turn.
 fn undo(advice: &[u8]) -> Vec<u8> {
     let advice = String::from_utf8_lossy(advice);
     let (_, arguments) = advice.split_once("is compacted: chainfire ").expect("a command");
@@ -192,7 +193,7 @@ fn undo(advice: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn del_and_rollback_print_the_command_that_undoes_them() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (client, endpoints) = (cluster.client(), cluster.endpoints());
     for key in ["-k", "a/1", "it's $a *", "z'\t1\n"] {
         client.put(key, "1").await.expect("put");

@@ -1,15 +1,15 @@
-//! The keys of a cluster are replaced while it runs.
+//! Rotating the cluster key while the cluster runs.
 
 use std::fs;
 
 use chainfire::auth::ClusterKey;
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, Load, cluster_key_file, dump};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
+async fn the_cluster_key_is_rotated_under_write_load() {
     let mut cluster = Cluster::new(3);
     let file = cluster.directory().join("cluster-key.toml");
     std::fs::copy(cluster_key_file(), &file).expect("copied with its mode");
@@ -22,9 +22,10 @@ async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
     let before = std::fs::read_to_string(&file).expect("readable");
     let load = Load::start(&client, "load", 4);
     for step in 1..=3 {
-        let said = done(&["keygen", "rotate", text(&file), "--endpoints", &cluster.endpoints()]);
-        assert!(said.contains(&format!("step {step} of 3")), "{said}");
-        // Each of them runs beside others that have not taken the step yet.
+        let printed =
+            run_ok(&["keygen", "rotate", text(&file), "--endpoints", &cluster.endpoints()]);
+        assert!(printed.contains(&format!("step {step} of 3")), "{printed}");
+        // During this rolling restart, each node runs with peers that have not taken the step yet.
         for node in &mut cluster.nodes {
             assert!(node.terminate().success());
             node.start();
@@ -49,7 +50,7 @@ async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
     let (old, new) = (secrets(&before), secrets(&after));
     assert_eq!((old.len(), new.len()), (2, 2), "one pair of keys");
     assert!(old.iter().all(|line| !new.contains(line)), "both were replaced");
-    // Root signs with the key that it had.
+    // Root's access key is still valid.
     assert!(!dump(&client).await.expect("read").is_empty());
 }
 
@@ -67,25 +68,25 @@ async fn data_and_backups_open_after_two_rotations_without_a_restart() {
     let config = format!("[backup]\nevery_seconds = 3600\nseal = true\ndirectory = {backups:?}\n");
     cluster.nodes[0].set_config(&config);
     cluster.nodes[0].restart();
-    let sealed = eventually("there is a backup", async || {
+    let sealed = eventually("a backup exists", async || {
         let mut paths = fs::read_dir(&backups).ok()?.flatten().map(|entry| entry.path());
         paths.find(|path| path.extension().is_some_and(|it| it == "sealed"))
     })
     .await;
 
     for _ in 0..6 {
-        done(&["keygen", "rotate", "--force", text(&file)]);
+        run_ok(&["keygen", "rotate", "--force", text(&file)]);
     }
     let key = ClusterKey::load(&file).expect("a key file");
     assert_eq!((key.peer_secrets().len(), key.token_keys().len()), (1, 1), "only the newest");
     cluster.nodes[0].restart();
     assert_eq!(dump(&cluster.client()).await.expect("read"), expected);
 
-    done(&["snapshot", "unseal", text(&sealed), text(&opened), "--cluster-key", text(&file)]);
+    run_ok(&["snapshot", "unseal", text(&sealed), text(&opened), "--cluster-key", text(&file)]);
     let mut restored = Cluster::new(1);
     let node = &mut restored.nodes[0];
     let restore = ["snapshot", "restore", text(&opened), "--data-dir", text(&node.data_dir)];
-    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    run_ok(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
     node.clear_initial_cluster();
     node.set_cluster_key(&file);
     restored.start_all();

@@ -8,12 +8,12 @@ use chainfire::types::{KeyRange, KeyValue, TxnOperationResponse};
 use crate::cluster::harness::{Cluster, dump};
 
 fn keys(pairs: &[KeyValue]) -> Vec<&str> {
-    pairs.iter().map(|pair| pair.key_str().expect("text")).collect()
+    pairs.iter().map(|pair| pair.key_str().expect("valid UTF-8")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scoped_client_neither_sees_nor_changes_a_key_outside_its_prefix() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let lease = client.leases().grant(Duration::from_secs(600)).await.unwrap().id;
     let outside = ["a", "a/b", "a/b/", "a/b0", "z"];

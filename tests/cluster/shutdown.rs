@@ -1,11 +1,11 @@
-//! A node that is asked to end, ends well.
+//! Graceful shutdown on SIGTERM.
 
 use chainfire::wait::eventually;
 
 use crate::cluster::harness::{Cluster, Holds, Load};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_asked_to_end_hands_over_and_fails_no_write() {
+async fn a_terminated_leader_transfers_leadership_and_fails_no_write() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     let client = cluster.client();
@@ -22,7 +22,7 @@ async fn a_leader_asked_to_end_hands_over_and_fails_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_asked_to_end_starts_again_with_everything() {
+async fn a_terminated_cluster_restarts_with_all_of_its_data() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     let load = Load::start(&client, "load", 8);
@@ -40,19 +40,19 @@ async fn a_cluster_asked_to_end_starts_again_with_everything() {
 async fn a_node_that_is_stopped_while_it_installs_a_snapshot_starts_again() {
     let mut cluster = Cluster::start(1);
     cluster.client().put("key", "value").await.expect("acknowledged");
-    let (holds, place) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
-    let node = &mut cluster.nodes[place];
-    holds.govern(node);
+    let (holds, index) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
+    let node = &mut cluster.nodes[index];
+    holds.attach(node);
     holds.hold("install.loaded");
     node.start();
     holds.wait_reached("install.loaded").await;
-    node.ask_to_stop();
+    node.send_sigterm();
     let mark = node.data_dir.join("STOPPED");
-    eventually("it has closed its stores", async || mark.exists().then_some(())).await;
+    eventually("the node has closed its stores", async || mark.exists().then_some(())).await;
     holds.release("install.loaded");
     assert_eq!(node.wait_exit().code(), Some(0), "{}", node.log());
 
     node.restart();
-    let pair = cluster.client_of(place).get("key").await.expect("it serves");
-    assert_eq!(pair.expect("it was put").value, "value");
+    let pair = cluster.client_of(index).get("key").await.expect("the node serves");
+    assert_eq!(pair.expect("the key exists").value, "value");
 }

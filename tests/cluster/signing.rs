@@ -1,4 +1,4 @@
-//! Who has no key, or another one, comes to nothing, at every port and in every part.
+//! Clients and nodes with a missing or wrong key are rejected.
 
 use std::process::Output;
 
@@ -14,7 +14,7 @@ async fn refusal(cluster: &Cluster, credentials: Option<&Credentials>) -> String
         Some(credentials) => builder.credentials(credentials),
         None => builder,
     };
-    builder.timeout(WAIT_MAX).connect().await.expect_err("not let in").to_string()
+    builder.timeout(WAIT_MAX).connect().await.expect_err("authentication fails").to_string()
 }
 
 fn line(output: &Output) -> String {
@@ -25,7 +25,7 @@ fn line(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_has_the_secret_of_a_key_is_let_in() {
+async fn only_a_client_with_the_secret_of_an_access_key_is_authenticated() {
     let cluster = Cluster::start(1);
     let unsigned = refusal(&cluster, None).await;
     assert!(unsigned.contains("--credentials"), "{unsigned}");
@@ -43,7 +43,7 @@ async fn only_who_has_the_secret_of_a_key_is_let_in() {
     assert_eq!(
         refusal(&cluster, Some(&unknown)).await,
         wrong,
-        "nobody learns which keys there are"
+        "the error must not reveal which access keys exist"
     );
 
     let elsewhere = Credentials { cluster_name: "elsewhere".to_owned(), ..root };
@@ -62,23 +62,23 @@ async fn a_machine_with_another_cluster_key_does_not_join() {
     let other = cluster.directory().join("other-key.toml");
     ClusterKey::generate("scenarios", &mut chainfire::entropy::source())
         .create(&other)
-        .expect("made");
-    let mut stranger = Node::new("n2", cluster.directory());
-    stranger.set_join(&cluster.endpoints());
-    stranger.set_cluster_key(&other);
-    stranger.start();
-    let said = eventually("the member refuses it", async || {
-        stranger
+        .expect("created");
+    let mut outsider = Node::new("n2", cluster.directory());
+    outsider.set_join(&cluster.endpoints());
+    outsider.set_cluster_key(&other);
+    outsider.start();
+    let message = eventually("the member rejects the join", async || {
+        outsider
             .log()
             .lines()
             .find(|line| line.contains("WARN") && line.contains("SignatureDoesNotMatch"))
             .map(str::to_owned)
     })
     .await;
-    assert!(said.contains("does not let the node join"), "{said}");
-    let members = cluster.client().cluster().members().await.expect("answered");
+    assert!(message.contains("does not let the node join"), "{message}");
+    let members = cluster.client().cluster().members().await.expect("a response");
     assert_eq!(members.len(), 1, "{members:?}");
-    cluster.client().put("key", "value").await.expect("nobody else notices");
+    cluster.client().put("key", "value").await.expect("other clients are unaffected");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_node_is_not_started_without_its_keys() {
     let other = cluster.directory().join("other-key.toml");
     ClusterKey::generate("scenarios", &mut chainfire::entropy::source())
         .create(&other)
-        .expect("made");
+        .expect("created");
     let node = &mut cluster.nodes[0];
     node.set_cluster_key(&other);
     node.start();
@@ -96,13 +96,13 @@ fn a_node_is_not_started_without_its_keys() {
     assert!(node.log().contains("another cluster key"), "{}", node.log());
 
     let member = chainfire(&["serve", "--initial-cluster", "default=127.0.0.1:4602"]);
-    let said = line(&member);
-    assert!(said.contains("chainfire keygen"), "{said}");
+    let message = line(&member);
+    assert!(message.contains("chainfire keygen"), "{message}");
     assert_eq!(member.status.code(), Some(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_authentication_says_so_and_takes_no_signed_client_for_granted() {
+async fn a_node_without_authentication_warns_and_rejects_signed_clients() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_insecure();
     cluster.start_all();

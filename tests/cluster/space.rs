@@ -1,4 +1,4 @@
-//! The rule for space, on three members.
+//! Quotas and disk space limits.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -36,7 +36,8 @@ fn occupied(path: &Path) -> u64 {
     }
 }
 
-/// A client that sends no write twice: a refusal after a late attempt would leave the outcome unknown.
+/// Returns a client that never resends a write. A rejection after a timed-out attempt would leave
+/// the outcome unknown.
 fn patient_client(cluster: &Cluster) -> Client {
     let client = Client::builder()
         .endpoints(cluster.nodes.iter().map(|node| node.client.to_string()))
@@ -64,13 +65,14 @@ async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
 
 /// A full map stops a node as a full disk does, and needs no mount.
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_everything_lifts_the_refusal_although_tombstones_outweigh_the_values() {
+async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_the_values() {
     join_all([false, true].map(async |is_random| {
         let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
         let client = patient_client(&cluster);
         let keys = put_long_keys(&client, is_random, 20_000).await;
         assert!((2_000..20_000).contains(&keys), "{keys} keys");
-        let status = cluster.status_of(cluster.leader().await).await.expect("it runs");
+        let status =
+            cluster.status_of(cluster.leader().await).await.expect("the process is running");
         assert_eq!(status.compact_revision, 0, "no compaction would have freed anything");
         let delete = client.delete_range(KeyRange::prefix("k/")).timeout(Duration::from_secs(60));
         assert_eq!(delete.await.expect("deleted").deleted, keys);
@@ -83,7 +85,7 @@ async fn deleting_everything_lifts_the_refusal_although_tombstones_outweigh_the_
 
 /// Long keys take far more of the tree than its average record, and half of that in branch pages.
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_long_keys_among_short_ones_lifts_the_refusal() {
+async fn writes_resume_after_deleting_long_keys_among_short_ones() {
     join_all([1_000, 1_900, 1_969].map(async |digits| {
         let cluster = start("[storage]\nquota_bytes = 3145728\n");
         let (client, mut random) = (patient_client(&cluster), StdRng::seed_from_u64(7));
@@ -108,25 +110,25 @@ async fn history_stays_while_current_values_nearly_fill_the_quota() {
     let client = cluster.client();
     put_all(&client, 58, 63 << 10).await;
     let first = client.put("tiny", "0").await.expect("put").revision;
-    eventually("every member has measured it", async || {
+    eventually("every member has measured its usage", async || {
         client.put("tiny", "1").await.expect("put");
-        let statuses = join_all((0..3).map(|place| cluster.status_of(place))).await;
+        let statuses = join_all((0..3).map(|index| cluster.status_of(index))).await;
         let used = statuses.into_iter().map(|status| Some(status?.space.used_bytes));
         used.min()?.filter(|used| *used > 4 * MIB * 9 / 10)
     })
     .await;
-    // Only a write that has to wait for a compaction proves that the compaction actor has looked.
+    // Only a write that has to wait for a compaction proves that the compaction actor has run.
     let mut overwritten = 0;
-    while cluster.status_of(0).await.expect("it runs").compact_revision == 0 {
+    while cluster.status_of(0).await.expect("the process is running").compact_revision == 0 {
         overwritten += 1;
-        client.put("large", vec![7; 16 << 10]).await.expect("history gives way");
+        client.put("large", vec![7; 16 << 10]).await.expect("compaction frees space");
     }
-    let compacted = cluster.status_of(0).await.expect("it runs").compact_revision;
+    let compacted = cluster.status_of(0).await.expect("the process is running").compact_revision;
     assert!(overwritten >= 8 && compacted > first, "{overwritten} overwrites, at {compacted}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a pretended disk needs debug assertions")]
+#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
 async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_delete() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.set_config("[raft]\nlog_bytes_max = 2097152\n"));
@@ -145,14 +147,17 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
     cluster.nodes[2].wait_logged("the snapshot does not fit").await;
     assert_eq!(metric(&cluster.nodes[2], "chainfire_snapshot_received_bytes_total"), 0.0);
     client.put("during", "1").await.expect("the majority serves");
-    assert_eq!(cluster.status_of(leader).await.expect("it runs").compact_revision, 0);
+    assert_eq!(
+        cluster.status_of(leader).await.expect("the process is running").compact_revision,
+        0
+    );
     client.delete_range(KeyRange::all()).await.expect("deleted");
     cluster.wait_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a pretended disk needs debug assertions")]
-async fn a_state_beyond_its_limit_serves_reads_and_takes_the_deletes_that_fit() {
+#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+async fn a_state_beyond_its_limit_serves_reads_and_accepts_the_deletes_that_fit() {
     let mut cluster = Cluster::new(1);
     set_disk(&mut cluster.nodes[0], 256 * MIB);
     cluster.start_all();
@@ -179,10 +184,10 @@ async fn a_state_beyond_its_limit_serves_reads_and_takes_the_deletes_that_fit() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
-async fn other_writes_go_on_while_a_transaction_scans_its_ranges() {
+async fn other_writes_proceed_while_a_transaction_scans_its_ranges() {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());
-    cluster.nodes.iter_mut().for_each(|node| holds.govern(node));
+    cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
     cluster.start_all();
     let client = cluster.client();
     assert_eq!(put_long_keys(&client, false, 512).await, 512);
@@ -196,7 +201,7 @@ async fn other_writes_go_on_while_a_transaction_scans_its_ranges() {
     };
     let meanwhile = async {
         holds.wait_reached("txn.scan").await;
-        cluster.client().put("k/new", "1").await.expect("apply is free");
+        cluster.client().put("k/new", "1").await.expect("the scan does not block apply");
         holds.release("txn.scan");
     };
     assert!(tokio::join!(scanning("first"), meanwhile).0);

@@ -15,13 +15,13 @@ fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Output {
     chainfire_with_input(&[&global, arguments].concat(), input.as_bytes())
 }
 
-fn said(output: &Output) -> String {
+fn all_output(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let formats = [
         "{\"key\":\"YQ==\",\"value\":\"MQ==\"}\n\n{\"key\":\"Yi8=\"}\n",
@@ -36,7 +36,10 @@ async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
             client.delete_range(chainfire::types::KeyRange::all()).await.expect("deleted");
             let imported = run(&cluster, &["import", "-"], &text);
             assert!(imported.status.success(), "{text}: {imported:?}");
-            assert_eq!(said(&imported).contains("1 of them had flags"), text.contains("flags"));
+            assert_eq!(
+                all_output(&imported).contains("1 of them had flags"),
+                text.contains("flags")
+            );
             let pairs = dump(&client).await.expect("read");
             let pairs: Vec<_> = pairs.iter().map(|it| (&it.key[..], &it.value[..])).collect();
             assert_eq!(pairs, [(&b"a"[..], &b"1"[..]), (b"b/", b"")], "{text}");
@@ -46,11 +49,14 @@ async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
     let saved = cluster.directory().join("saved");
     fs::write(&saved, run(&cluster, &["snapshot", "save", "-"], "").stdout).expect("written");
     assert!(
-        run(&cluster, &["snapshot", "status", saved.to_str().expect("text")], "").status.success()
+        run(&cluster, &["snapshot", "status", saved.to_str().expect("valid UTF-8")], "")
+            .status
+            .success()
     );
     let (bytes, restored) =
         (fs::read(&saved).expect("saved"), cluster.directory().join("restored"));
-    let restore = ["snapshot", "restore", "-", "--data-dir", restored.to_str().expect("text")];
+    let restore =
+        ["snapshot", "restore", "-", "--data-dir", restored.to_str().expect("valid UTF-8")];
     for arguments in [&["snapshot", "status", "-"][..], &restore] {
         let cut = chainfire_with_input(arguments, &bytes[..bytes.len() - 1]);
         assert!(!cut.status.success() && !restored.exists(), "{cut:?}");
@@ -59,42 +65,48 @@ async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
     }
     let cut =
         run(&cluster, &["import"], "[\n{\"key\":\"c\",\"value\":\"\"},\n{\"key\":\"d\",\"val");
-    assert!(!cut.status.success() && said(&cut).contains("line 3: EOF"), "{cut:?}");
+    assert!(!cut.status.success() && all_output(&cut).contains("line 3: EOF"), "{cut:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn incomplete_output_of_etcdctl_is_refused_and_erases_no_value() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     cluster.client().put("a", "1").await.expect("put");
     for keys in [1, 20_000] {
         let keys_only = format!("{{\"kvs\":[{}]}}", vec!["{\"key\":\"YQ==\"}"; keys].join(","));
         let refused = run(&cluster, &["import"], &keys_only);
-        assert!(!refused.status.success() && said(&refused).contains("--keys-only"), "{refused:?}");
+        assert!(
+            !refused.status.success() && all_output(&refused).contains("--keys-only"),
+            "{refused:?}"
+        );
     }
     let limited = r#"{"kvs":[{"key":"Yg=="},{"key":"Yw==","value":"Mg=="}],"more":true,"count":3}"#;
     let refused = run(&cluster, &["import"], limited);
-    assert!(!refused.status.success() && said(&refused).contains("--limit"), "{refused:?}");
+    assert!(!refused.status.success() && all_output(&refused).contains("--limit"), "{refused:?}");
     let pairs = dump(&cluster.client()).await.expect("read");
     assert_eq!(pairs.iter().map(|it| &it.value[..]).collect::<Vec<_>>(), [&b"1"[..], b"", b"2"]);
-    assert!(said(&run(&cluster, &["import"], "")).contains("the input has no keys"));
+    assert!(all_output(&run(&cluster, &["import"], "")).contains("the input has no keys"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_document_larger_than_any_one_pair_may_be_is_imported() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let entry =
         |n| format!("{{\"key\":\"k{n}\",\"flags\":0,\"value\":\"{}\"}}", "QUJD".repeat(1_000));
     let document = format!("[{}]", (0..1_000).map(entry).collect::<Vec<_>>().join(","));
     assert_eq!(run(&cluster, &["import"], &document).stdout, b"imported 1000 keys\n");
     let endless = format!("[{{\"key\":\"{}", "k".repeat(3 << 20));
-    assert!(said(&run(&cluster, &["import"], &endless)).contains("a pair is longer than"));
+    assert!(all_output(&run(&cluster, &["import"], &endless)).contains("a pair is longer than"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_a_fourth_list_is_refused_and_one_from_an_editor_is_applied() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let refused = run(&cluster, &["txn"], "\nput a 1\n\nput b 2\n\n\nput c 3\n");
-    assert!(refused.status.code() == Some(2) && said(&refused).contains("line 7"), "{refused:?}");
+    assert!(
+        refused.status.code() == Some(2) && all_output(&refused).contains("line 7"),
+        "{refused:?}"
+    );
     assert_eq!(dump(&cluster.client()).await.expect("read"), []);
     let saved = "\u{feff}version(\"a\") = \"0\"\r\n\r\nput a 1\r\n\r\n\r\n\r\n";
     assert_eq!(run(&cluster, &["txn"], saved).stdout, b"SUCCESS\n\nOK\n");
@@ -102,7 +114,7 @@ async fn a_transaction_with_a_fourth_list_is_refused_and_one_from_an_editor_is_a
 
 #[test]
 fn a_transaction_is_applied_while_its_pipe_stays_open() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     for (lists, code) in [("\nput a 1\n\n\n", 0), ("\nput a 1\n\n\nput b 2\n", 2)] {
         let (input, mut pipe) = std::io::pipe().expect("a pipe");
         pipe.write_all(lists.as_bytes()).expect("written");
@@ -115,7 +127,7 @@ fn a_transaction_is_applied_while_its_pipe_stays_open() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_runs_its_command_also_for_a_value_that_no_variable_can_hold() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let (client, seen) = (cluster.client(), cluster.directory().join("seen"));
     let longest = 128 * 1_024 - "CHAINFIRE_WATCH_VALUE=".len() - 1;
     for value in [vec![0], vec![b'v'; longest], vec![b'v'; longest + 1], vec![b'v']] {
@@ -130,8 +142,8 @@ async fn a_watch_runs_its_command_also_for_a_value_that_no_variable_can_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_prefix_stands_before_or_after_its_flag() {
-    let cluster = Cluster::of_one();
+async fn a_prefix_may_come_before_or_after_its_flag() {
+    let cluster = Cluster::single_node();
     let revision = cluster.client().put("b", "1").await.expect("put").revision.to_string();
     for key in ["a/1", "c"] {
         cluster.client().put(key, "1").await.expect("put");
@@ -147,12 +159,12 @@ async fn a_prefix_stands_before_or_after_its_flag() {
         assert_eq!(with(&["a/", "--prefix", "b"]).status.code(), Some(2));
     }
     let single = run(&cluster, &["rollback", "a/", "--rev", &revision], "");
-    assert!(said(&single).contains("add --prefix"), "{single:?}");
+    assert!(all_output(&single).contains("add --prefix"), "{single:?}");
 }
 
 #[test]
-fn an_import_takes_the_default_namespace_and_names_why_it_refuses_a_file() {
-    let cluster = Cluster::of_one();
+fn an_import_accepts_the_default_namespace_and_reports_why_it_rejects_a_file() {
+    let cluster = Cluster::single_node();
     let consul = r#"[{"key":"a","value":"MQ==","namespace":"default","partition":"default"}]"#;
     assert_eq!(run(&cluster, &["import"], consul).stdout, b"imported 1 keys\n");
     let etcdctl = r#"{"kvs":[{"key":"YQ==","value":"MQ=="}]}"#;
@@ -165,6 +177,6 @@ fn an_import_takes_the_default_namespace_and_names_why_it_refuses_a_file() {
         (consul.repeat(2).into_bytes(), "after the first JSON document"),
     ] {
         let output = chainfire_with_input(&["--endpoints", &cluster.endpoints(), "import"], &input);
-        assert!(!output.status.success() && said(&output).contains(cause), "{output:?}");
+        assert!(!output.status.success() && all_output(&output).contains(cause), "{output:?}");
     }
 }

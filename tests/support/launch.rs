@@ -1,7 +1,7 @@
-//! Runs `chainfire serve`, or another command that lasts, for a Rust test.
+//! Runs `chainfire serve`, or another long-running command, for a Rust test.
 //!
-//! A process ends with its [`Process`], also when the test panics, and then shows the end of its
-//! log. Every wait has a limit.
+//! Dropping a [`Process`] kills it. If the test is panicking, the drop also prints the tail of the
+//! log. Every wait has a timeout.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -25,7 +25,7 @@ pub struct Process {
     log: PathBuf,
 }
 
-/// What a process printed so far.
+/// The standard output of a process so far.
 #[derive(Default)]
 struct Output {
     lines: Vec<String>,
@@ -40,18 +40,19 @@ impl Process {
 
     /// Starts `command` with a standard error that need not lead to the file `log`.
     pub fn start_logging_to(command: &mut Command, log: &Path, stderr: Stdio) -> Self {
-        let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("it starts");
-        let pipe = BufReader::new(child.stdout.take().expect("it is piped"));
+        let mut child =
+            command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("the process starts");
+        let pipe = BufReader::new(child.stdout.take().expect("the stream is piped"));
         let output = Arc::new((Mutex::new(Output::default()), Condvar::new()));
         let shared = Arc::clone(&output);
         thread::spawn(move || {
             let (output, changed) = &*shared;
-            // What is not text, or a broken pipe, is the end of what we understand.
+            // Invalid UTF-8 or a read error counts as the end of the output.
             for line in pipe.lines().map_while(Result::ok) {
-                output.lock().expect("no holder panics").lines.push(line);
+                output.lock().expect("the lock is not poisoned").lines.push(line);
                 changed.notify_all();
             }
-            output.lock().expect("no holder panics").ended = true;
+            output.lock().expect("the lock is not poisoned").ended = true;
             changed.notify_all();
         });
         Self { child, output, log: log.to_owned() }
@@ -61,17 +62,18 @@ impl Process {
         self.child.id()
     }
 
-    /// Waits for the first line of output that starts with `prefix`. None if the output ends first.
+    /// Waits for the first line of output that starts with `prefix`. Returns `None` if the output
+    /// ends first.
     pub fn line(&self, prefix: &str) -> Option<String> {
         self.wait_output(&format!("a line that starts with '{prefix}'"), |it| {
             it.starts_with(prefix)
         })
     }
 
-    /// Waits until the node serves. Answers its `ready` line.
+    /// Waits until the node serves, and returns its `ready` line.
     pub fn wait_ready(&self) -> String {
         let line = self.line("ready ");
-        line.unwrap_or_else(|| panic!("{}: ended before it was ready", self.log.display()))
+        line.unwrap_or_else(|| panic!("{}: exited before it was ready", self.log.display()))
     }
 
     /// The address of a listener, once the node is ready.
@@ -81,7 +83,7 @@ impl Process {
         found.unwrap_or_else(|| panic!("no {listener} in '{ready}'")).to_owned()
     }
 
-    /// Waits until the log contains `text`. The process must not end meanwhile.
+    /// Waits until the log contains `text`. Panics if the process exits first.
     pub fn wait_logged(&mut self, text: &str) {
         wait_for(text, || {
             assert_eq!(self.child.try_wait().expect("a child"), None, "the process exited");
@@ -93,24 +95,24 @@ impl Process {
     pub fn signal(&self, signal: &str) {
         let pid = self.pid().to_string();
         let sent = Command::new("kill").args([&format!("-{signal}"), &pid]).status();
-        assert!(sent.expect("kill is there").success(), "SIG{signal} to {pid}");
+        assert!(sent.expect("kill is installed").success(), "SIG{signal} to {pid}");
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit on its own.
     pub fn wait_exit(mut self) -> ExitStatus {
-        self.wait_output("the process to end", |_| false);
+        self.wait_output("the process to exit", |_| false);
         self.child.wait().expect("a child")
     }
 
-    fn wait_output(&self, what: &str, fits: impl Fn(&str) -> bool) -> Option<String> {
+    fn wait_output(&self, what: &str, is_match: impl Fn(&str) -> bool) -> Option<String> {
         let (output, changed) = &*self.output;
-        let find = |output: &Output| output.lines.iter().find(|line| fits(line)).cloned();
+        let find = |output: &Output| output.lines.iter().find(|line| is_match(line)).cloned();
         let is_pending = |output: &mut Output| !output.ended && find(output).is_none();
-        let output = output.lock().expect("no holder panics");
+        let output = output.lock().expect("the lock is not poisoned");
         let waited = changed.wait_timeout_while(output, WAIT_MAX, is_pending);
         // The lock is released before the assertion can poison it.
         let (found, waited) =
-            waited.map(|(it, waited)| (find(&it), waited)).expect("no holder panics");
+            waited.map(|(it, waited)| (find(&it), waited)).expect("the lock is not poisoned");
         assert!(!waited.timed_out(), "{}: timed out waiting for {what}", self.log.display());
         found
     }
@@ -118,7 +120,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Fails only when the process has ended already.
+        // This fails only if the process has already exited.
         let _ = (self.child.kill(), self.child.wait());
         show_log_on_failure(&self.log);
     }
@@ -145,7 +147,7 @@ pub fn show_log_on_failure(log: &Path) {
     }
 }
 
-/// Empty while there is no log.
+/// Returns an empty string if the log does not exist yet.
 fn read(log: &Path) -> String {
     String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
 }

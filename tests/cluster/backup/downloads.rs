@@ -13,7 +13,7 @@ const POINT: &str = "snapshot.before_sync";
 async fn begin() -> (Cluster, Holds, u64) {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[0]);
+    holds.attach(&mut cluster.nodes[0]);
     cluster.start_all();
     cluster.client().put("key", "value").await.expect("put");
     holds.hold(POINT);
@@ -25,10 +25,12 @@ async fn begin() -> (Cluster, Holds, u64) {
 
 /// Returns the number of keys in the snapshot.
 async fn finish(client: &Client, index: u64) -> Result<u64, Error> {
-    eventually("the export to end", async || match client.snapshot().open().holding(index).await {
-        Ok(SnapshotOpened::Writing { .. }) => None,
-        Ok(SnapshotOpened::Ready(info)) => Some(Ok(info.keys)),
-        Err(error) => Some(Err(error)),
+    eventually("the export finishes", async || {
+        match client.snapshot().open().holding(index).await {
+            Ok(SnapshotOpened::Writing { .. }) => None,
+            Ok(SnapshotOpened::Ready(info)) => Some(Ok(info.keys)),
+            Err(error) => Some(Err(error)),
+        }
     })
     .await
 }
@@ -38,7 +40,7 @@ async fn a_snapshot_opens_although_each_export_outlasts_a_call() {
     let (cluster, holds, index) = begin().await;
     holds.release(POINT);
     cluster.nodes[0].wait_logged("wrote a snapshot").await;
-    // A second export would never end.
+    // A second export would block forever.
     holds.hold(POINT);
     assert_eq!(finish(&cluster.client_of(0), index).await.expect("opened"), 1);
 }

@@ -1,4 +1,4 @@
-//! Snapshots in etcd's format, and files and keys that do not fit. `tests/etcd/leaving` restores such
+//! Snapshots in etcd's format, and mismatched files and keys. `tests/etcd/leaving` restores such
 //! snapshots into etcd itself.
 
 use std::fs;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::{done, refused, text};
+use super::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, chainfire, cluster_key_file, dump, root_credentials};
 use crate::support::launch::PROGRAM;
 
@@ -23,13 +23,13 @@ async fn filled() -> (Cluster, tempfile::TempDir) {
 }
 
 fn names(directory: &Path) -> Vec<String> {
-    let entries = fs::read_dir(directory).expect("there");
-    let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("text");
-    entries.map(|entry| name(entry.expect("there"))).collect()
+    let entries = fs::read_dir(directory).expect("it exists");
+    let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("valid UTF-8");
+    entries.map(|entry| name(entry.expect("it exists"))).collect()
 }
 
 #[tokio::test]
-async fn a_snapshot_in_etcds_format_lists_what_etcd_lacks_and_restores_here_with_everything() {
+async fn a_snapshot_in_etcds_format_lists_what_etcd_lacks_and_restores_here_completely() {
     let (cluster, directory) = filled().await;
     let (file, endpoints) = (directory.path().join("for-etcd.db"), cluster.endpoints());
     let save = ["--endpoints", &endpoints, "snapshot", "save", text(&file), "--format", "etcd"];
@@ -39,7 +39,7 @@ async fn a_snapshot_in_etcds_format_lists_what_etcd_lacks_and_restores_here_with
     assert_eq!(names(directory.path()), [""; 0]);
 
     let key = ["-o", "json", "--cluster-key", text(cluster_key_file())];
-    let report: Value = serde_json::from_str(&done(&[&save[..], &key].concat())).expect("JSON");
+    let report: Value = serde_json::from_str(&run_ok(&[&save[..], &key].concat())).expect("JSON");
     let id = root_credentials().access_key_id;
     assert_eq!((&report["keys"], &report["revision"]), (&29.into(), &42.into()));
     assert_eq!(report["auth_enabled"], true);
@@ -47,24 +47,24 @@ async fn a_snapshot_in_etcds_format_lists_what_etcd_lacks_and_restores_here_with
     assert_eq!(report["omitted"]["access_keys"][&id], "root");
     assert_eq!(names(directory.path()), ["for-etcd.db"]);
 
-    assert!(done(&["snapshot", "rehearse", text(directory.path())]).contains("restored    yes"));
+    assert!(run_ok(&["snapshot", "rehearse", text(directory.path())]).contains("restored    yes"));
     let mut restored = Cluster::new(1);
     let node = &mut restored.nodes[0];
     let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&node.data_dir)];
-    done(&[&restore[..], &["--name", &node.name, "--new-cluster", "--keep-revisions"]].concat());
+    run_ok(&[&restore[..], &["--name", &node.name, "--new-cluster", "--keep-revisions"]].concat());
     node.clear_initial_cluster();
     restored.start_all();
     let (old, new) = (cluster.client(), restored.client());
     assert!(dump(&new).await.expect("read") == dump(&old).await.expect("read"));
-    assert!(new.get("key/0").revision(2).await.expect("the history is there").is_some());
+    assert!(new.get("key/0").revision(2).await.expect("the history is retained").is_some());
 }
 
 #[tokio::test]
 async fn a_wrong_cluster_key_and_a_full_disk_leave_nothing_behind() {
     let (cluster, directory) = filled().await;
     let (file, other) = (cluster.directory().join("backup"), cluster.directory().join("other"));
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
-    done(&["keygen", "--out", text(&other)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    run_ok(&["keygen", "--out", text(&other)]);
     let (wrong, output) = (other.join("cluster-key.toml"), directory.path().join("output"));
     let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&output)];
     let convert = ["snapshot", "convert", text(&file), text(&output)];
@@ -81,7 +81,7 @@ async fn a_wrong_cluster_key_and_a_full_disk_leave_nothing_behind() {
         assert!(errors.contains(text(&output)), "{errors}");
         assert_eq!(names(directory.path()), [""; 0]);
     }
-    done(&restore);
+    run_ok(&restore);
 }
 
 #[test]
@@ -95,6 +95,6 @@ fn a_snapshot_of_etcd_is_refused_with_the_command_that_imports_it() {
         assert!(line.contains("'etcdutl snapshot restore'"), "{line}");
     }
     assert!(!output.exists());
-    fs::write(&output, &fs::read(file).expect("there")[..20_000]).expect("written");
+    fs::write(&output, &fs::read(file).expect("it exists")[..20_000]).expect("written");
     assert!(refused(&["snapshot", "status", text(&output)]).contains("truncated"));
 }

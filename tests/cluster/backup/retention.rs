@@ -1,6 +1,7 @@
-//! Which scheduled backups count and expire.
+//! Retention of scheduled backups.
 //!
-//! The interval is an hour, so a node takes a backup only at a start that finds none which counts.
+//! The interval is an hour, so a node takes a backup only when it starts and finds no recent one of
+//! its own store.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,16 +14,16 @@ use crate::cluster::harness::{Cluster, chainfire};
 const OLD: &str = "n1-20200101T000000Z";
 
 /// A cluster whose first node keeps one backup.
-struct Site {
+struct BackupFixture {
     cluster: Cluster,
     directory: PathBuf,
 }
 
-impl Site {
+impl BackupFixture {
     async fn start(members: usize, settings: &str) -> Self {
         let mut cluster = Cluster::new(members);
         let directory = cluster.directory().join("backups");
-        fs::create_dir(&directory).expect("made");
+        fs::create_dir(&directory).expect("created");
         let config = format!("[backup]\nkeep = 1\ndirectory = {directory:?}\n{settings}");
         cluster.nodes[0].set_config(&config);
         cluster.start_all();
@@ -32,7 +33,7 @@ impl Site {
 
     fn names(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.directory).expect("listed");
-        let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("text");
+        let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("valid UTF-8");
         let mut names: Vec<_> = entries.flatten().map(name).collect();
         names.sort();
         names
@@ -61,82 +62,85 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_was_bootstrapped_again_keeps_the_backups_of_the_lost_one() {
-    let mut site = Site::start(3, "").await;
-    let good = site.names().pop().expect("a backup");
-    let bytes = fs::read(site.directory.join(&good)).expect("read");
+    let mut fixture = BackupFixture::start(3, "").await;
+    let good = fixture.names().pop().expect("a backup");
+    let bytes = fs::read(fixture.directory.join(&good)).expect("read");
     let cut = "n1-20190101T000000Z.snap";
-    fs::write(site.directory.join(cut), &bytes[..bytes.len() / 2]).expect("written");
-    for node in &mut site.cluster.nodes {
+    fs::write(fixture.directory.join(cut), &bytes[..bytes.len() / 2]).expect("written");
+    for node in &mut fixture.cluster.nodes {
         node.kill();
         fs::remove_dir_all(&node.data_dir).expect("removed");
     }
-    site.cluster.start_all();
-    site.cluster.nodes[0].wait_logged("a backup was taken").await;
+    fixture.cluster.start_all();
+    fixture.cluster.nodes[0].wait_logged("a backup was taken").await;
 
     // The new store's own backups expire, also once its log is longer than the lost one's.
     for _ in 0..20 {
-        site.cluster.client().put("k", "").await.expect("put");
+        fixture.cluster.client().put("k", "").await.expect("put");
     }
-    fs::remove_file(site.cluster.nodes[0].data_dir.join("BACKUPS")).expect("removed");
-    let own = site.rename_last(OLD);
-    site.restart_and_back_up().await;
-    let names = site.names();
+    fs::remove_file(fixture.cluster.nodes[0].data_dir.join("BACKUPS")).expect("removed");
+    let own = fixture.rename_last(OLD);
+    fixture.restart_and_back_up().await;
+    let names = fixture.names();
     assert!(names.len() == 3 && names[0] == cut && !names.contains(&own), "{names:?}");
-    assert_eq!(fs::read(site.directory.join(&good)).expect("kept"), bytes);
-    site.cluster.nodes[0].wait_logged(&format!("descend from: {cut}, {good};")).await;
-    eventually("doctor names it", async || site.doctor().contains(&good).then_some(())).await;
+    assert_eq!(fs::read(fixture.directory.join(&good)).expect("kept"), bytes);
+    fixture.cluster.nodes[0].wait_logged(&format!("descend from: {cut}, {good};")).await;
+    eventually("doctor reports the backup", async || {
+        fixture.doctor().contains(&good).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sealed_backups_expire_after_the_members_data_directory_was_replaced() {
-    let mut site = Site::start(3, "seal = true").await;
-    site.cluster.nodes[0].kill();
-    let old = site.rename_last(OLD);
-    fs::remove_dir_all(&site.cluster.nodes[0].data_dir).expect("removed");
-    // With both lists it replaces the member that it was.
-    let endpoints = site.cluster.endpoints();
-    site.cluster.nodes[0].set_join(&endpoints);
-    site.restart_and_back_up().await;
-    let names = site.names();
+    let mut fixture = BackupFixture::start(3, "seal = true").await;
+    fixture.cluster.nodes[0].kill();
+    let old = fixture.rename_last(OLD);
+    fs::remove_dir_all(&fixture.cluster.nodes[0].data_dir).expect("removed");
+    // With both `--initial-cluster` and `--join`, the node replaces its former member.
+    let endpoints = fixture.cluster.endpoints();
+    fixture.cluster.nodes[0].set_join(&endpoints);
+    fixture.restart_and_back_up().await;
+    let names = fixture.names();
     assert!(names.len() == 1 && names[0] != old, "{names:?}");
-    assert_eq!(site.doctor(), "");
+    assert_eq!(fixture.doctor(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_dated_in_the_future_neither_counts_nor_outlasts_a_newer_one() {
-    let mut site = Site::start(1, "").await;
-    let postdated = site.rename_last("n1-29990101T000000Z");
-    site.restart_and_back_up().await;
-    let names = site.names();
+    let mut fixture = BackupFixture::start(1, "").await;
+    let postdated = fixture.rename_last("n1-29990101T000000Z");
+    fixture.restart_and_back_up().await;
+    let names = fixture.names();
     assert!(names.len() == 1 && names[0] != postdated, "{names:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_was_set_back_keeps_the_backups_of_its_lost_writes() {
-    let mut site = Site::start(1, "").await;
+async fn a_store_restored_from_an_older_image_keeps_the_backups_of_its_lost_writes() {
+    let mut fixture = BackupFixture::start(1, "").await;
     let (data_dir, image) =
-        (site.cluster.nodes[0].data_dir.clone(), site.cluster.directory().join("image"));
-    site.cluster.nodes[0].terminate();
+        (fixture.cluster.nodes[0].data_dir.clone(), fixture.cluster.directory().join("image"));
+    fixture.cluster.nodes[0].terminate();
     assert!(Command::new("cp").arg("-a").args([&data_dir, &image]).status().expect("cp").success());
-    let write = async |site: &Site, count| {
-        let client = site.cluster.client();
+    let write = async |fixture: &BackupFixture, count| {
+        let client = fixture.cluster.client();
         for _ in 0..count {
             client.put("k", "").await.expect("put");
         }
     };
-    site.cluster.nodes[0].restart();
-    write(&site, 20).await;
-    site.rename_last(OLD);
-    site.restart_and_back_up().await;
-    site.cluster.nodes[0].kill();
-    let later = site.rename_last(OLD);
+    fixture.cluster.nodes[0].restart();
+    write(&fixture, 20).await;
+    fixture.rename_last(OLD);
+    fixture.restart_and_back_up().await;
+    fixture.cluster.nodes[0].kill();
+    let later = fixture.rename_last(OLD);
 
     fs::remove_dir_all(&data_dir).expect("removed");
-    fs::rename(&image, &data_dir).expect("set back");
-    site.restart_and_back_up().await;
-    write(&site, 40).await;
-    site.rename_last("n1-20210101T000000Z");
-    site.restart_and_back_up().await;
-    let names = site.names();
+    fs::rename(&image, &data_dir).expect("restored");
+    fixture.restart_and_back_up().await;
+    write(&fixture, 40).await;
+    fixture.rename_last("n1-20210101T000000Z");
+    fixture.restart_and_back_up().await;
+    let names = fixture.names();
     assert!(names.len() == 2 && names[0] == later, "{names:?}");
 }

@@ -1,4 +1,5 @@
-//! Input without an end, or that expands to gigabytes, is refused by name in bounded memory.
+//! Unbounded input, and input that expands to gigabytes, is rejected with the reason and in bounded
+//! memory.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
@@ -20,7 +21,7 @@ fn refusal(source: &str, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn audit_verify_names_a_line_without_an_end_and_one_that_is_not_text() {
+fn audit_verify_reports_an_unterminated_line_and_one_that_is_not_utf8() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("audit.log");
     File::create(&path).and_then(|file| file.set_len(4 << 30)).expect("a sparse file");
@@ -32,7 +33,7 @@ fn audit_verify_names_a_line_without_an_end_and_one_that_is_not_text() {
 }
 
 #[test]
-fn a_transaction_without_an_end_is_refused() {
+fn an_unbounded_transaction_is_rejected() {
     for source in ["cat /dev/zero", "(echo; yes 'get key')"] {
         let message = refusal(source, &["txn"]);
         assert!(message.contains("exceeds the maximum request size"), "{message}");
@@ -40,7 +41,7 @@ fn a_transaction_without_an_end_is_refused() {
 }
 
 #[test]
-fn a_configuration_file_that_expands_or_has_no_end_is_refused() {
+fn an_expanding_or_unbounded_configuration_file_is_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("etcd.yml");
     let levels = (1..40).map(|it| format!("a{it}: &a{it} [*a{0}, *a{0}]\n", it - 1));
@@ -58,7 +59,7 @@ fn a_configuration_file_that_expands_or_has_no_end_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_repairs_a_huge_copy_of_its_vote_and_keeps_a_damaged_audit_log() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());
     let (vote, audit) = (node.data_dir.join("log/vote.0"), node.data_dir.join("audit.log"));
@@ -68,7 +69,7 @@ async fn a_node_repairs_a_huge_copy_of_its_vote_and_keeps_a_damaged_audit_log() 
     }
     node.address_space = Some(16 << 30);
     node.restart();
-    assert_eq!(fs::metadata(&vote).expect("it is there").len(), 33);
-    assert!(fs::metadata(&audit).expect("it is there").len() > 32 << 20);
+    assert_eq!(fs::metadata(&vote).expect("it exists").len(), 33);
+    assert!(fs::metadata(&audit).expect("it exists").len() > 32 << 20);
     assert!(!chainfire(&["audit", "verify", text(&audit)]).status.success());
 }

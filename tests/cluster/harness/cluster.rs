@@ -1,4 +1,4 @@
-//! A few nodes that know each other.
+//! A cluster of node processes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 use super::{Node, root_credentials};
 
-/// Nodes with their directories. Everything goes when it is dropped.
+/// Nodes and their directories. Dropping it kills the nodes and removes the directories.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    // After the nodes: a directory outlives the process that writes to it.
+    // Declared after the nodes, so that the directory outlives the processes that write to it.
     directory: TempDir,
 }
 
@@ -25,7 +25,7 @@ impl Cluster {
         cluster
     }
 
-    /// `count` nodes that know of each other and were not started.
+    /// Creates `count` nodes with the same initial member list, without starting them.
     pub fn new(count: usize) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut nodes: Vec<Node> =
@@ -48,8 +48,8 @@ impl Cluster {
         }
     }
 
-    /// A cluster of one node, which founds it alone, and serves.
-    pub fn of_one() -> Self {
+    /// Bootstraps a single-node cluster and waits until it serves.
+    pub fn single_node() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut node = Node::new("n1", directory.path());
         node.set_initial_cluster(&format!("n1={}", node.peer));
@@ -58,12 +58,13 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes that were made one by one.
+    /// Wraps nodes that were created separately.
     pub fn of(nodes: Vec<Node>) -> Self {
         Self { nodes, directory: tempfile::tempdir().expect("a temporary directory") }
     }
 
-    /// A node that will join through the nodes there are, not started yet. Answers its place.
+    /// Adds a node that will join through the existing nodes, without starting it. Returns its
+    /// index.
     pub fn add_joining(&mut self, name: &str) -> usize {
         let mut node = Node::new(name, self.directory.path());
         node.set_join(&self.endpoints());
@@ -71,15 +72,15 @@ impl Cluster {
         self.nodes.len() - 1
     }
 
-    /// Has a new node join and waits until it serves. Answers its place.
+    /// Joins a new node and waits until it serves. Returns its index.
     pub fn join(&mut self, name: &str) -> usize {
-        let place = self.add_joining(name);
-        self.nodes[place].start();
-        self.nodes[place].wait_ready();
-        place
+        let index = self.add_joining(name);
+        self.nodes[index].start();
+        self.nodes[index].wait_ready();
+        index
     }
 
-    /// Where the cluster keeps its files, for what a test wants to lay beside them.
+    /// The cluster's temporary directory. Tests may put their own files there.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
@@ -99,55 +100,56 @@ impl Cluster {
             .credentials(&root_credentials())
             .timeout(WAIT_MAX)
             .build();
-        client.expect("the addresses are addresses")
+        client.expect("the addresses are valid")
     }
 
-    /// A client of one node, which answers for itself or not at all.
-    pub fn client_of(&self, place: usize) -> Client {
-        client_of(&self.nodes[place], WAIT_MAX)
+    /// A client that uses only the node at `index` and does not follow the leader.
+    pub fn client_of(&self, index: usize) -> Client {
+        client_of(&self.nodes[index], WAIT_MAX)
     }
 
-    /// What the node at `place` says of itself; `None` when it does not answer soon.
-    pub async fn status_of(&self, place: usize) -> Option<NodeStatus> {
-        client_of(&self.nodes[place], Duration::from_secs(2)).cluster().status().await.ok()
+    /// Returns the status of the node at `index`, or `None` if it does not respond within 2
+    /// seconds.
+    pub async fn status_of(&self, index: usize) -> Option<NodeStatus> {
+        client_of(&self.nodes[index], Duration::from_secs(2)).cluster().status().await.ok()
     }
 
-    /// Waits for a leader that a majority of the nodes agrees on, and gives its place.
+    /// Waits for a leader that a majority of the nodes agrees on, and returns its index.
     pub async fn leader(&self) -> usize {
         eventually("a leader that a majority agrees on", async || self.agreed_leader().await).await
     }
 
-    /// The place of the node that runs as this process.
-    pub fn place_of(&self, pid: u32) -> usize {
+    /// Returns the index of the node with this process ID.
+    pub fn index_of(&self, pid: u32) -> usize {
         let runs_as = |node: &Node| node.is_running() && node.pid() == pid;
         self.nodes.iter().position(runs_as).expect("a node of this cluster")
     }
 
     async fn agreed_leader(&self) -> Option<usize> {
         let mut votes = vec![0; self.nodes.len()];
-        let mut place_by_id = std::collections::HashMap::new();
-        let mut named = Vec::new();
-        for place in 0..self.nodes.len() {
-            if !self.nodes[place].is_running() {
+        let mut index_by_id = std::collections::HashMap::new();
+        let mut reported_leaders = Vec::new();
+        for index in 0..self.nodes.len() {
+            if !self.nodes[index].is_running() {
                 continue;
             }
-            if let Some(status) = self.status_of(place).await {
-                place_by_id.insert(status.node_id, place);
-                named.extend(status.leader_id);
+            if let Some(status) = self.status_of(index).await {
+                index_by_id.insert(status.node_id, index);
+                reported_leaders.extend(status.leader_id);
             }
         }
-        for leader_id in named {
-            votes[*place_by_id.get(&leader_id)?] += 1;
+        for leader_id in reported_leaders {
+            votes[*index_by_id.get(&leader_id)?] += 1;
         }
         votes.iter().position(|votes| votes * 2 > self.nodes.len())
     }
 
-    /// Waits until every node has applied what the most advanced one has applied now.
+    /// Waits until all nodes report the same applied index and revision.
     pub async fn wait_converged(&self) {
-        eventually("every node has applied the same", async || {
+        eventually("all nodes have the same applied index", async || {
             let mut applied = Vec::new();
-            for place in 0..self.nodes.len() {
-                let status = self.status_of(place).await?;
+            for index in 0..self.nodes.len() {
+                let status = self.status_of(index).await?;
                 applied.push((status.applied_index, status.revision));
             }
             applied.windows(2).all(|pair| pair[0] == pair[1]).then_some(())
@@ -163,10 +165,10 @@ fn client_of(node: &Node, timeout: Duration) -> Client {
         .follow_leader(false)
         .timeout(timeout)
         .build();
-    client.expect("the address is an address")
+    client.expect("the address is valid")
 }
 
-/// Every pair of the store, at one revision.
+/// Reads all key-value pairs at one revision.
 pub async fn dump(client: &Client) -> Result<Vec<chainfire::types::KeyValue>, Error> {
     let mut pages = client.prefix("").pages();
     let mut pairs = Vec::new();

@@ -1,4 +1,4 @@
-//! The command line, run to its end.
+//! Runs the command-line client.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -18,17 +18,17 @@ pub fn chainfire_with_input(arguments: &[&str], input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary starts");
-    let mut pipe = child.stdin.take().expect("it is piped");
+    let mut pipe = child.stdin.take().expect("the stream is piped");
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            // A command that refuses may end before it has read everything.
+            // A command that fails may exit before it has read all of its input.
             let _ = pipe.write_all(input);
         });
         child.wait_with_output().expect("the process is a child of this one")
     })
 }
 
-/// `chainfire` with these arguments, not started.
+/// Builds a `chainfire` command with these arguments and root's credentials.
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_chainfire"));
     command

@@ -1,4 +1,4 @@
-//! Places at which nodes wait until the test lets them go on.
+//! Holds nodes at failpoints until the test releases them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,46 +7,46 @@ use chainfire::wait::eventually;
 
 use super::Node;
 
-/// The variable that names the directory of holds.
+/// The environment variable that names the directory of holds.
 const HOLD_DIR: &str = "CHAINFIRE_HOLD_DIR";
 
-/// The places at which nodes are held now.
+/// The failpoints at which nodes are currently held. Each hold is a file in one directory.
 pub struct Holds {
     directory: PathBuf,
 }
 
 impl Holds {
-    /// None yet, kept in a directory of their own below `parent`.
+    /// Creates an empty set of holds in a new directory under `parent`.
     pub fn new(parent: &Path) -> Self {
         let directory = parent.join("holds");
         fs::create_dir_all(&directory).expect("a writable directory");
         Self { directory }
     }
 
-    /// Has a node obey, from its next start on.
-    pub fn govern(&self, node: &mut Node) {
-        node.set_environment(HOLD_DIR, self.directory.to_str().expect("a path of text"));
+    /// Applies these holds to a node, starting with its next start.
+    pub fn attach(&self, node: &mut Node) {
+        node.set_environment(HOLD_DIR, self.directory.to_str().expect("a UTF-8 path"));
     }
 
-    /// Whoever comes to this place waits there.
-    pub fn hold(&self, place: &str) {
-        // There from an earlier hold, or not.
-        let _ = fs::remove_file(self.reached_file(place));
-        fs::write(self.directory.join(place), "").expect("a writable directory");
+    /// Blocks every attached node that reaches `point`.
+    pub fn hold(&self, point: &str) {
+        // An earlier hold may have left this file.
+        let _ = fs::remove_file(self.reached_file(point));
+        fs::write(self.directory.join(point), "").expect("a writable directory");
     }
 
-    /// Waits until somebody is held there, and gives its process id.
-    pub async fn wait_reached(&self, place: &str) -> u32 {
-        let reached = async || fs::read_to_string(self.reached_file(place)).ok()?.parse().ok();
-        eventually(&format!("a node comes to {place}"), reached).await
+    /// Waits until a node is held at `point`, and returns its process ID.
+    pub async fn wait_reached(&self, point: &str) -> u32 {
+        let reached = async || fs::read_to_string(self.reached_file(point)).ok()?.parse().ok();
+        eventually(&format!("a node reaches {point}"), reached).await
     }
 
-    /// All who are held there go on.
-    pub fn release(&self, place: &str) {
-        fs::remove_file(self.directory.join(place)).expect("it was held");
+    /// Releases all nodes that are held at `point`.
+    pub fn release(&self, point: &str) {
+        fs::remove_file(self.directory.join(point)).expect("the failpoint is held");
     }
 
-    fn reached_file(&self, place: &str) -> PathBuf {
-        self.directory.join(format!("{place}.reached"))
+    fn reached_file(&self, point: &str) -> PathBuf {
+        self.directory.join(format!("{point}.reached"))
     }
 }

@@ -1,6 +1,6 @@
-//! The keys that every node and client of the scenarios has.
+//! The cluster key and root credentials that the tests share.
 //!
-//! They are always the same, so that test processes which run side by side agree on the files.
+//! They are deterministic, so that concurrent test processes agree on the contents of the files.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use chainfire::auth::{ClusterKey, Credentials, KeyFileError};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
-/// Draws the keys.
+/// The seed from which the keys are generated.
 const SEED: u64 = 0xC4A1;
 
 static FILES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
@@ -19,9 +19,9 @@ static FILES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
     std::fs::create_dir_all(&directory).expect("a writable directory");
     let files = (directory.join(CLUSTER_KEY_FILE), directory.join(ROOT_CREDENTIALS_FILE));
     let key = ClusterKey::generate("scenarios", &mut StdRng::seed_from_u64(SEED));
-    for made in [key.create(&files.0), key.root_credentials().create(&files.1)] {
-        match made {
-            // Another test process was faster.
+    for created in [key.create(&files.0), key.root_credentials().create(&files.1)] {
+        match created {
+            // Another test process may have created the file first.
             Ok(()) | Err(KeyFileError::Exists { .. }) => {}
             Err(error) => panic!("{error}"),
         }
@@ -29,17 +29,17 @@ static FILES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
     files
 });
 
-/// The file that every node is started with.
+/// The cluster key file that nodes use by default.
 pub fn cluster_key_file() -> &'static Path {
     &FILES.0
 }
 
-/// The file of the user root's key.
+/// The credentials file of the root user.
 pub fn root_credentials_file() -> &'static Path {
     &FILES.1
 }
 
-/// The user root's key.
+/// The credentials of the root user.
 pub fn root_credentials() -> Credentials {
-    Credentials::load(root_credentials_file()).expect("the harness made it")
+    Credentials::load(root_credentials_file()).expect("the harness created the file")
 }

@@ -1,4 +1,4 @@
-//! Writers that go on whatever happens to the nodes, and remember what they were told.
+//! Background writers that keep running through faults and record the outcome of each write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use super::cluster::dump;
 /// Writers run at full speed for this many writes after their start and after each wait for them.
 /// That is when tests inject their faults.
 const BURST_WRITES: u64 = 100;
-/// Between bursts, a writer pauses this long after each write. Otherwise it would occupy a processor
-/// for as long as the test waits for a timer.
+/// Between bursts, a writer pauses this long after each write. Otherwise it would occupy a
+/// processor for as long as the test waits for a timer.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Running writers. Every key is written once, with a value of its own.
+/// Running writers. Each key is written once.
 pub struct Load {
     progress: Arc<Progress>,
     writers: Vec<JoinHandle<Written>>,
@@ -50,23 +50,23 @@ pub fn random_bytes(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-/// What the writers were told.
+/// The outcomes of the writes.
 #[derive(Debug, Default)]
 pub struct Written {
-    /// Key -> value of the writes that were acknowledged, with the revision they got.
+    /// The value and revision of each acknowledged write, by key.
     pub acknowledged: BTreeMap<String, (String, u64)>,
-    /// Key -> value of the writes whose outcome is unknown.
+    /// The value of each write whose outcome is unknown, by key.
     pub unknown: BTreeMap<String, String>,
-    /// What was said of the writes that failed.
+    /// The error messages of the writes that failed.
     pub failed: Vec<String>,
 }
 
 impl Load {
-    /// Starts `writers` tasks, each writing one key after the other under `prefix`.
+    /// Starts `writers` tasks that each write keys sequentially under `prefix`.
     pub fn start(client: &Client, prefix: &str, writers: usize) -> Self {
         let progress = Arc::new(Progress::default());
         let start = |writer| {
-            tokio::spawn(write_on(
+            tokio::spawn(write_until_stopped(
                 client.clone(),
                 format!("{prefix}/{writer:03}"),
                 progress.clone(),
@@ -75,7 +75,7 @@ impl Load {
         Self { writers: (0..writers).map(start).collect(), progress }
     }
 
-    /// Waits until so many more writes were acknowledged.
+    /// Waits until `count` more writes are acknowledged.
     pub async fn wait_for_more(&self, count: u64) {
         let acknowledged = || self.progress.acknowledged.load(Ordering::Relaxed);
         let goal = acknowledged() + count;
@@ -84,7 +84,7 @@ impl Load {
         eventually("more writes are acknowledged", reached).await;
     }
 
-    /// Ends the writers and answers what they were told.
+    /// Stops the writers and returns the outcomes of their writes.
     pub async fn finish(self) -> Written {
         self.progress.stop.store(true, Ordering::Relaxed);
         let mut all = Written::default();
@@ -98,7 +98,7 @@ impl Load {
     }
 }
 
-async fn write_on(client: Client, prefix: String, progress: Arc<Progress>) -> Written {
+async fn write_until_stopped(client: Client, prefix: String, progress: Arc<Progress>) -> Written {
     let Progress { stop, acknowledged, goal } = &*progress;
     let mut written = Written::default();
     for number in 0u64.. {
@@ -122,11 +122,11 @@ async fn write_on(client: Client, prefix: String, progress: Arc<Progress>) -> Wr
 }
 
 impl Written {
-    /// Reads everything under `prefix` and checks it against what the writers were told: what was
-    /// acknowledged is there with its value and its revision, every key was written exactly once,
-    /// and nothing is there that nobody wrote.
+    /// Checks the keys under `prefix` against the recorded outcomes. Every acknowledged write must
+    /// exist with its value and revision, no write may be applied twice, and no failed write may
+    /// exist.
     pub async fn check(&self, client: &Client, prefix: &str) {
-        let pairs = dump(client).await.expect("the cluster answers");
+        let pairs = dump(client).await.expect("the cluster responds");
         let found: BTreeMap<String, KeyValue> = pairs
             .into_iter()
             .map(|pair| (String::from_utf8_lossy(&pair.key).into_owned(), pair))
@@ -139,10 +139,10 @@ impl Written {
         }
         let mut revisions = std::collections::BTreeSet::new();
         for (key, pair) in &found {
-            assert_eq!(pair.version, 1, "{key} was written once and applied more often");
+            assert_eq!(pair.version, 1, "{key} was applied more than once");
             assert!(revisions.insert(pair.mod_revision), "{key} shares its revision");
             let known = self.acknowledged.contains_key(key) || self.unknown.contains_key(key);
-            assert!(known, "{key} is there, and its writer was told that it failed");
+            assert!(known, "{key} exists although its write failed");
         }
     }
 }

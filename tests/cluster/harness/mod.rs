@@ -1,4 +1,4 @@
-//! What the scenarios are written with.
+//! The harness of the cluster tests.
 
 mod cluster;
 mod command;
@@ -20,7 +20,7 @@ pub use node::Node;
 pub use ports::free_address;
 pub use proxy::{Link, Proxy};
 
-/// Lets time pass: for what is to last so long.
-pub async fn last_for(time: Duration) {
+/// Sleeps. Use it only when the duration itself is part of the test, such as the length of a fault.
+pub async fn sleep_for(time: Duration) {
     tokio::time::sleep(time).await;
 }

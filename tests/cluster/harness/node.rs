@@ -17,18 +17,18 @@ pub struct Node {
     pub client: SocketAddr,
     pub peer: SocketAddr,
     pub http: SocketAddr,
-    /// Where etcd's clients are served; none = nowhere.
+    /// The address of the etcd listener. `None` disables the listener.
     pub etcd: Option<SocketAddr>,
     pub data_dir: PathBuf,
     log: PathBuf,
-    /// How long the log was when the node was started last.
+    /// The length of the log in bytes when the node was last started.
     logged_before: usize,
     initial_cluster: Option<String>,
-    /// None = it runs without authentication.
+    /// `None` disables authentication.
     cluster_key: Option<PathBuf>,
     own_keys: bool,
     join: Option<(&'static str, String)>,
-    /// What it is started with instead of all of the above.
+    /// Arguments that replace the flags for the name, data directory, cluster key and membership.
     command: Option<Vec<String>>,
     working_directory: Option<PathBuf>,
     environment: Vec<(String, String)>,
@@ -39,7 +39,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that was not started yet, with its files under `directory`.
+    /// Creates a node with its files under `directory`, without starting it.
     pub fn new(name: &str, directory: &Path) -> Self {
         Self {
             name: name.to_owned(),
@@ -63,92 +63,93 @@ impl Node {
         }
     }
 
-    /// A node whose directory is there already.
+    /// Creates a node with an existing data directory.
     pub fn at(name: &str, directory: &Path, data_dir: &Path) -> Self {
         let mut node = Self::new(name, directory);
         node.data_dir = data_dir.to_owned();
         node
     }
 
-    /// Has it started by a printed command, with what is this machine's own added.
+    /// Uses this `chainfire serve` command line. The harness adds the node's listen addresses.
     pub fn set_command(&mut self, command: &str) {
-        let arguments = command.strip_prefix("chainfire serve").expect("a command to serve");
+        let arguments = command.strip_prefix("chainfire serve").expect("a serve command");
         self.command = Some(arguments.split_whitespace().map(str::to_owned).collect());
     }
 
-    /// Has it started in this directory.
+    /// Sets the working directory of the process.
     pub fn set_working_directory(&mut self, directory: &Path) {
         self.working_directory = Some(directory.to_owned());
     }
 
-    /// Names the founders it is started with.
+    /// Sets `--initial-cluster`.
     pub fn set_initial_cluster(&mut self, initial_members: &str) {
         self.initial_cluster = Some(initial_members.to_owned());
     }
 
-    /// Names no founders: its directory knows its cluster.
+    /// Omits `--initial-cluster`, as for a data directory that already belongs to a cluster.
     pub fn clear_initial_cluster(&mut self) {
         self.initial_cluster = None;
     }
 
-    /// Gives it another key file than all other nodes.
+    /// Uses this cluster key file instead of the shared one.
     pub fn set_cluster_key(&mut self, file: &Path) {
         self.cluster_key = Some(file.to_owned());
     }
 
-    /// Gives it no key file: it makes its own keys.
+    /// Passes no cluster key file, so the node generates its own keys.
     pub fn set_own_keys(&mut self) {
         self.own_keys = true;
     }
 
-    /// Has it join nobody: its directory knows its cluster.
+    /// Omits `--join` and `--bootstrap-from`.
     pub fn clear_join(&mut self) {
         self.join = None;
     }
 
-    /// Has it run without authentication.
+    /// Disables authentication.
     pub fn set_insecure(&mut self) {
         self.cluster_key = None;
     }
 
-    /// Has it listen for peers elsewhere from its next start on.
+    /// Chooses a new peer address, which takes effect at the next start.
     pub fn move_peer(&mut self) {
         self.peer = free_address();
     }
 
-    /// Has it join through these members.
+    /// Sets `--join`.
     pub fn set_join(&mut self, members: &str) {
         self.join = Some(("--join", members.to_owned()));
     }
 
-    /// Has it take a snapshot from these members and wait.
+    /// Sets `--bootstrap-from`: the node fetches a snapshot and waits to be added.
     pub fn set_bootstrap_from(&mut self, members: &str) {
         self.join = Some(("--bootstrap-from", members.to_owned()));
     }
 
-    /// Sets a variable of its environment, from its next start on.
+    /// Sets an environment variable, which takes effect at the next start.
     pub fn set_environment(&mut self, name: &str, value: &str) {
         self.environment.retain(|(known, _)| known != name);
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Has its files end at `bytes` from now on, as a full disk has; none = as long as they like.
+    /// Simulates a full disk by limiting the running node's files to `bytes`. `None` lifts the
+    /// limit.
     pub fn limit_files(&self, bytes: Option<u64>) {
         let limit = bytes.map_or("unlimited".to_owned(), |bytes| bytes.to_string());
         let limit = format!("--fsize={limit}:");
         let pid = self.pid().to_string();
         let limited = Command::new("prlimit").args(["--pid", &pid, &limit]).status();
-        assert!(limited.expect("prlimit is there").success(), "{limit} for {}", self.name);
+        assert!(limited.expect("prlimit is installed").success(), "{limit} for {}", self.name);
     }
 
-    /// Gives it a configuration file with this text.
+    /// Writes the node's configuration file.
     pub fn set_config(&mut self, text: &str) {
         let path = self.log.with_extension("toml");
         fs::write(&path, text).expect("a writable directory");
         self.config = Some(path);
     }
 
-    /// The process id of the running node.
+    /// The process ID of the running node.
     pub fn pid(&self) -> u32 {
         self.process().pid()
     }
@@ -157,22 +158,23 @@ impl Node {
         self.process.as_ref().expect("the node runs")
     }
 
-    /// Whether it was started and not yet seen to end.
+    /// Whether the node was started, and has been neither killed nor waited for since.
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Starts the process. [`wait_ready`](Self::wait_ready) says when it serves.
+    /// Starts the process. Use [`wait_ready`](Self::wait_ready) to wait until it serves.
     pub fn start(&mut self) {
         self.start_logging_to(launch::append_to(&self.log));
     }
 
     /// Starts the process with `log` as its standard error.
     pub fn start_logging_to(&mut self, log: Stdio) {
-        assert!(self.process.is_none(), "{} runs already", self.name);
+        assert!(self.process.is_none(), "{} is already running", self.name);
         self.logged_before = self.log_bytes().len();
         let etcd = self.etcd.map_or("off".to_owned(), |address| address.to_string());
-        // A file at its limit is a failed write, not a signal that ends the process.
+        // With SIGXFSZ ignored, exceeding the file size limit fails the write and does not kill the
+        // process.
         let limit = self.address_space.map(|bytes| format!("; ulimit -v {}", bytes >> 10));
         let mut command =
             launch::after_shell(&format!("trap '' XFSZ{}", limit.unwrap_or_default()));
@@ -184,7 +186,7 @@ impl Node {
             .args(["--listen-metrics", "off"]);
         match &self.command {
             Some(arguments) => drop(command.args(arguments)),
-            None => self.name_its_place(&mut command),
+            None => self.add_identity_flags(&mut command),
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         if let Some(directory) = &self.working_directory {
@@ -197,8 +199,8 @@ impl Node {
         self.process = Some(Process::start_logging_to(&mut command, &self.log, log));
     }
 
-    /// Which node of which cluster it is.
-    fn name_its_place(&self, command: &mut Command) {
+    /// Adds the flags for the name, data directory, cluster key and membership.
+    fn add_identity_flags(&self, command: &mut Command) {
         command.args(["--name", &self.name]).arg("--data-dir").arg(&self.data_dir);
         match &self.cluster_key {
             _ if self.own_keys => &mut *command,
@@ -213,55 +215,55 @@ impl Node {
         }
     }
 
-    /// Waits for the line that says that the node serves.
+    /// Waits for the node's `ready` line.
     pub fn wait_ready(&self) {
         self.process().wait_ready();
     }
 
-    /// Ends it at once, as a power cut would end the process: SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.process = None;
     }
 
     /// Sends SIGTERM.
-    pub fn ask_to_stop(&self) {
+    pub fn send_sigterm(&self) {
         self.process().signal("TERM");
     }
 
-    /// Asks it to end: SIGTERM. Answers how it did.
+    /// Sends SIGTERM and waits for the exit status.
     pub fn terminate(&mut self) -> ExitStatus {
-        self.ask_to_stop();
+        self.send_sigterm();
         self.wait_exit()
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit on its own.
     pub fn wait_exit(&mut self) -> ExitStatus {
         self.process.take().expect("the node runs").wait_exit()
     }
 
-    /// Starts it again on the same directory and waits until it serves.
+    /// Kills the node, starts it on the same directory, and waits until it serves.
     pub fn restart(&mut self) {
         self.kill();
         self.start();
         self.wait_ready();
     }
 
-    /// Freezes the process: SIGSTOP.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.process().signal("STOP");
     }
 
-    /// Lets a frozen process go on: SIGCONT.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.process().signal("CONT");
     }
 
-    /// What the node wrote to standard error so far, over all its starts.
+    /// Returns the node's standard error from all of its runs.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&self.log_bytes()).into_owned()
     }
 
-    /// Waits until the node has logged `text` since it was started last.
+    /// Waits until the node has logged `text` since its last start.
     pub async fn wait_logged(&self, text: &str) {
         eventually(&format!("{} logs '{text}'", self.name), async || {
             let log = self.log_bytes();
@@ -270,13 +272,13 @@ impl Node {
         .await;
     }
 
-    /// Waits until the cluster has accepted this start of the node. Being ready does not say so:
-    /// until then, a copy of the data directory may still be accepted in its place.
+    /// Waits until the cluster has accepted this start of the node. Readiness does not imply this.
+    /// Until then, the cluster may still accept a copy of the data directory instead.
     pub async fn wait_accepted(&self) {
         self.wait_logged("the cluster knows this start of the node").await;
     }
 
-    /// Empty while there is no log.
+    /// Returns no bytes if the log does not exist yet.
     fn log_bytes(&self) -> Vec<u8> {
         fs::read(&self.log).unwrap_or_default()
     }
@@ -284,7 +286,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // A process that is still there shows the log itself.
+        // Otherwise, dropping the process prints the log.
         if self.process.is_none() {
             show_log_on_failure(&self.log);
         }

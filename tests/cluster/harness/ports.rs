@@ -3,18 +3,18 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Below the range from which the system takes ports for outgoing connections, so that no
-/// connection takes one between the choice and the node's start.
+/// The ports lie below the ephemeral range, so that no outgoing connection takes one before the
+/// node binds it.
 const FIRST: u16 = 15_000;
 const COUNT: u16 = 15_000;
 
-/// Between the first ports of two processes.
+/// The distance between the first ports of two processes with consecutive IDs.
 const STRIDE: u32 = 4_001;
 
-/// A free address on loopback that no other test of this process gets.
+/// Returns a free loopback address that no other test in this process gets.
 pub fn free_address() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Processes that test at the same time start far from each other, though their ids are neighbours.
+    // Concurrent test processes start far apart, even if their process IDs are consecutive.
     let start = (std::process::id().wrapping_mul(STRIDE) % u32::from(COUNT)) as u16;
     for _ in 0..COUNT {
         let offset = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT;

@@ -1,4 +1,4 @@
-//! A connection to a node that can be cut and be slow.
+//! A TCP proxy that can cut, delay or throttle the connections to a node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,55 +14,55 @@ use tokio::time::{Instant, sleep_until};
 
 use super::ports::free_address;
 
-/// Bytes passed on at once.
-const PIECE_BYTES: usize = 16 * 1_024;
+/// The most bytes that are forwarded in one write.
+const CHUNK_BYTES: usize = 16 * 1_024;
 
-/// Pieces on their way at one time; beyond that the sender waits.
-const PIECES_ON_THE_WAY_MAX: usize = 256;
+/// The most chunks in flight per connection and direction. Beyond that, the sender waits.
+const CHUNKS_IN_FLIGHT_MAX: usize = 256;
 
-/// How the link is.
+/// The state of the simulated network link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
     Open,
-    /// At most so many bytes a second, all connections and both directions together.
+    /// Limits the bytes per second, summed over all connections and both directions.
     Slow(u64),
-    /// What goes in comes out this much later, in either direction.
-    Far(Duration),
-    /// What is sent is taken and goes nowhere. A connection on which that happened stays so, as
-    /// when a device in between has forgotten it; its ends notice nothing.
+    /// Adds this one-way latency in each direction.
+    Delayed(Duration),
+    /// Accepts and discards all data. An affected connection never recovers and neither end gets an
+    /// error, as when a firewall has lost its state.
     Silent,
-    /// Connections end, and new ones are turned away.
+    /// Closes existing connections and rejects new ones.
     Cut,
 }
 
-/// Stands before a node's address and passes on what comes, as its link is.
+/// Forwards connections to a node's address according to its [`Link`].
 pub struct Proxy {
     pub address: SocketAddr,
     link: watch::Sender<Link>,
-    turned_away: Arc<AtomicU64>,
+    rejected: Arc<AtomicU64>,
     accepting: JoinHandle<()>,
 }
 
 impl Proxy {
-    /// Before `target`, with an open link. Whether anybody listens there does not matter yet.
-    pub async fn before(target: SocketAddr) -> Self {
+    /// Starts a proxy for `target` with an open link. The target need not be listening yet.
+    pub async fn in_front_of(target: SocketAddr) -> Self {
         let address = free_address();
         let listener = TcpListener::bind(address).await.expect("a free address");
         let (link, links) = watch::channel(Link::Open);
-        let turned_away = Arc::<AtomicU64>::default();
-        let accepting = tokio::spawn(accept(listener, target, links, turned_away.clone()));
-        Self { address, link, turned_away, accepting }
+        let rejected = Arc::<AtomicU64>::default();
+        let accepting = tokio::spawn(accept(listener, target, links, rejected.clone()));
+        Self { address, link, rejected, accepting }
     }
 
     pub fn set(&self, link: Link) {
         self.link.send_replace(link);
     }
 
-    /// Waits until the link, which is cut, has been missed `times` more.
-    pub async fn wait_missed(&self, times: u64) {
-        let goal = self.turned_away.load(Ordering::Relaxed) + times;
-        let missed = async || (self.turned_away.load(Ordering::Relaxed) >= goal).then_some(());
-        eventually("the cut link is missed", missed).await;
+    /// Waits until the cut link has rejected `times` more connections.
+    pub async fn wait_rejected(&self, times: u64) {
+        let goal = self.rejected.load(Ordering::Relaxed) + times;
+        let is_reached = async || (self.rejected.load(Ordering::Relaxed) >= goal).then_some(());
+        eventually("the cut link rejects connections", is_reached).await;
     }
 }
 
@@ -76,38 +76,38 @@ async fn accept(
     listener: TcpListener,
     target: SocketAddr,
     links: watch::Receiver<Link>,
-    turned_away: Arc<AtomicU64>,
+    rejected: Arc<AtomicU64>,
 ) {
     let next = Arc::new(Mutex::new(Instant::now()));
     loop {
-        let Ok((near, _)) = listener.accept().await else { continue };
+        let Ok((inbound, _)) = listener.accept().await else { continue };
         if *links.borrow() == Link::Cut {
-            turned_away.fetch_add(1, Ordering::Relaxed);
+            rejected.fetch_add(1, Ordering::Relaxed);
             continue;
         }
-        tokio::spawn(pass(near, target, links.clone(), next.clone()));
+        tokio::spawn(forward(inbound, target, links.clone(), next.clone()));
     }
 }
 
-/// One connection, until either end or the link ends it.
-async fn pass(
-    near: TcpStream,
+/// Forwards one connection until it is closed or the link is cut.
+async fn forward(
+    inbound: TcpStream,
     target: SocketAddr,
     mut links: watch::Receiver<Link>,
     next: Arc<Mutex<Instant>>,
 ) {
-    let Ok(far) = TcpStream::connect(target).await else { return };
-    for end in [&near, &far] {
-        // Without it the link is only slower.
+    let Ok(outbound) = TcpStream::connect(target).await else { return };
+    for end in [&inbound, &outbound] {
+        // A failure only makes the link slower.
         let _ = end.set_nodelay(true);
     }
-    let (near_in, near_out) = near.into_split();
-    let (far_in, far_out) = far.into_split();
-    let there = pump(near_in, far_out, links.clone(), next.clone());
-    let back = pump(far_in, near_out, links.clone(), next);
+    let (inbound_reader, inbound_writer) = inbound.into_split();
+    let (outbound_reader, outbound_writer) = outbound.into_split();
+    let upstream = pump(inbound_reader, outbound_writer, links.clone(), next.clone());
+    let downstream = pump(outbound_reader, inbound_writer, links.clone(), next);
     tokio::select! {
-        () = there => {}
-        () = back => {}
+        () = upstream => {}
+        () = downstream => {}
         _ = links.wait_for(|link| *link == Link::Cut) => {}
     }
 }
@@ -118,14 +118,14 @@ async fn pump(
     links: watch::Receiver<Link>,
     next: Arc<Mutex<Instant>>,
 ) {
-    let (on_the_way, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_ON_THE_WAY_MAX);
-    let taking = async move {
-        let mut piece = vec![0; PIECE_BYTES];
-        while let Ok(length @ 1..) = from.read(&mut piece).await {
+    let (in_flight, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_IN_FLIGHT_MAX);
+    let reading = async move {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while let Ok(length @ 1..) = from.read(&mut chunk).await {
             let link = *links.borrow();
             let arrives = match link {
                 Link::Silent => break,
-                Link::Far(one_way) => Instant::now() + one_way,
+                Link::Delayed(one_way) => Instant::now() + one_way,
                 Link::Slow(bytes_per_second) => {
                     let mut next = next.lock().await;
                     let begins = (*next).max(Instant::now());
@@ -135,7 +135,7 @@ async fn pump(
                 }
                 Link::Open | Link::Cut => Instant::now(),
             };
-            if on_the_way.send((arrives, piece[..length].to_vec())).await.is_err() {
+            if in_flight.send((arrives, chunk[..length].to_vec())).await.is_err() {
                 return;
             }
             if let Link::Slow(_) = link {
@@ -143,17 +143,17 @@ async fn pump(
             }
         }
         if *links.borrow() == Link::Silent {
-            // Until one end gives up: it is taken from them and goes nowhere.
-            while let Ok(1..) = from.read(&mut piece).await {}
+            // Discard the data until the sender closes the connection.
+            while let Ok(1..) = from.read(&mut chunk).await {}
         }
     };
-    let giving = async {
-        while let Some((arrives, piece)) = arriving.recv().await {
+    let writing = async {
+        while let Some((arrives, chunk)) = arriving.recv().await {
             sleep_until(arrives).await;
-            if to.write_all(&piece).await.is_err() {
+            if to.write_all(&chunk).await.is_err() {
                 return;
             }
         }
     };
-    tokio::join!(taking, giving);
+    tokio::join!(reading, writing);
 }

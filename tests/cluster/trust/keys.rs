@@ -9,7 +9,7 @@ use chainfire::auth::{ClusterKey, Credentials};
 use chainfire::client::{Error, Failure};
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, chainfire, cluster_key_file, root_credentials};
 
 fn with_own_key_file(count: usize) -> (Cluster, PathBuf) {
@@ -32,33 +32,33 @@ async fn a_rotation_waits_for_every_member() {
     let (mut cluster, file) = with_own_key_file(3);
     let endpoint = cluster.nodes[0].client.to_string();
     let rotate = ["keygen", "rotate", text(&file), "--endpoints", &endpoint];
-    let is_refused = async |reason: &str| {
+    let check_refused = async |reason: &str| {
         let before = fs::read(&file).expect("read");
         eventually(reason, async || refused(&rotate).contains(reason).then_some(())).await;
         assert_eq!(fs::read(&file).expect("read"), before);
     };
-    let is_taken = async |step: &str| {
+    let check_step_succeeds = async |step: &str| {
         let output = async || Some(chainfire(&rotate)).filter(|it| it.status.success());
         let output = eventually(step, output).await;
         assert!(output.stdout.starts_with(step.as_bytes()) && output.stderr.is_empty());
     };
-    is_taken("step 1").await;
+    check_step_succeeds("step 1").await;
     for next in ["step 2", "step 3"] {
-        is_refused("keys in this file: n1, n2, n3;").await;
+        check_refused("keys in this file: n1, n2, n3;").await;
         cluster.nodes[0].restart();
         cluster.nodes[1].restart();
-        is_refused("keys in this file: n3;").await;
+        check_refused("keys in this file: n3;").await;
         cluster.nodes[2].kill();
-        is_refused("unreachable or still joining: n3;").await;
+        check_refused("unreachable or still joining: n3;").await;
         cluster.nodes[2].restart();
-        is_taken(next).await;
+        check_step_succeeds(next).await;
     }
 
     // Distributing an outdated copy would lose the master key in use.
     fs::copy(cluster_key_file(), &file).expect("copied");
-    is_refused("keys in this file: n1, n2, n3;").await;
+    check_refused("keys in this file: n1, n2, n3;").await;
     cluster.nodes[0].kill();
-    is_refused("cannot query the members").await;
+    check_refused("cannot query the members").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,26 +67,26 @@ async fn a_cluster_restarts_after_any_number_of_unchecked_steps() {
     for steps in [2, 3, 5] {
         cluster.client().put("steps", steps.to_string()).await.expect("put");
         for _ in 0..steps {
-            done(&["keygen", "rotate", "--force", text(&file)]);
+            run_ok(&["keygen", "rotate", "--force", text(&file)]);
         }
         for node in &mut cluster.nodes {
             assert!(node.terminate().success());
             node.start();
         }
         cluster.nodes.iter().for_each(|node| node.wait_ready());
-        let read = done(&["--endpoints", &cluster.endpoints(), "get", "steps"]);
+        let read = run_ok(&["--endpoints", &cluster.endpoints(), "get", "steps"]);
         assert!(read.contains(&steps.to_string()), "{read}");
     }
 }
 
 #[tokio::test]
-async fn a_foreign_owner_of_the_cluster_key_is_named_and_survives_a_rotation() {
+async fn a_foreign_owner_of_the_cluster_key_is_reported_and_survives_a_rotation() {
     let (mut cluster, file) = with_own_key_file(1);
     assert!(!cluster.nodes[0].log().contains("is owned by"));
-    // Only root can give a file away, and read it afterwards.
+    // Only root can change the owner of a file and still read it.
     if chown(&file, Some(54_321), None).is_ok() {
-        done(&["keygen", "rotate", "--force", text(&file)]);
-        assert_eq!(fs::metadata(&file).expect("there").uid(), 54_321);
+        run_ok(&["keygen", "rotate", "--force", text(&file)]);
+        assert_eq!(fs::metadata(&file).expect("it exists").uid(), 54_321);
         cluster.nodes[0].restart();
         cluster.nodes[0].wait_logged("the cluster key is owned by uid 54321").await;
     }
@@ -118,11 +118,15 @@ async fn the_cluster_key_recovers_root_from_every_state() {
     first.add_user("ann").await.expect("added");
     first.grant_role("ann", "root").await.expect("granted");
     let out = cluster.directory().join("ann.toml");
-    done(&["--endpoints", &cluster.endpoints(), "key", "create", "ann", "--out", text(&out)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "key", "create", "ann", "--out", text(&out)]);
     let ann = client(&cluster, &Credentials::load(&out).expect("written")).access();
     let recovered = async |name: &str| {
         let (credentials, warnings) = recover(&cluster, &file, name);
-        client(&cluster, &credentials).access().add_user(name).await.expect("administers");
+        client(&cluster, &credentials)
+            .access()
+            .add_user(name)
+            .await
+            .expect("the recovered key is an administrator's");
         let keys = ann.keys_of("root").await.expect("listed");
         (credentials, warnings, keys.iter().filter(|key| key.active).count())
     };
@@ -143,7 +147,7 @@ async fn the_cluster_key_recovers_root_from_every_state() {
     ann.remove_user("root").await.expect("removed");
     // The file is a step ahead of the nodes' keys.
     for _ in 0..2 {
-        done(&["keygen", "rotate", "--force", text(&file)]);
+        run_ok(&["keygen", "rotate", "--force", text(&file)]);
     }
     assert_eq!(recovered("removed").await.2, 1);
 
@@ -156,7 +160,7 @@ async fn the_cluster_key_recovers_root_from_every_state() {
 }
 
 #[tokio::test]
-async fn the_cluster_key_gets_nothing_but_root_and_another_key_nothing() {
+async fn the_cluster_key_can_only_recover_root_and_another_key_cannot() {
     let cluster = Cluster::start(1);
     cluster.client().access().add_user("ann").await.expect("added");
     let key = ClusterKey::load(cluster_key_file()).expect("a key file");
@@ -172,7 +176,7 @@ async fn the_cluster_key_gets_nothing_but_root_and_another_key_nothing() {
     }
 
     let (other, endpoints) = (cluster.directory().join("other"), cluster.endpoints());
-    done(&["keygen", "--out", text(&other), "--cluster-name", &key.cluster_name]);
+    run_ok(&["keygen", "--out", text(&other), "--cluster-name", &key.cluster_name]);
     for (key, out, reason) in [
         (&*other.join("cluster-key.toml"), other.join("new.toml"), "predates a key rotation"),
         (cluster_key_file(), other.join("missing/new.toml"), "No such file"),

@@ -1,4 +1,5 @@
-//! Logs that cannot be flushed or forged, and words that mean one member.
+//! Audit records that cannot be rotated out, log lines that cannot be forged, and ambiguous member
+//! names.
 
 use std::fs;
 
@@ -6,22 +7,25 @@ use chainfire::Client;
 use chainfire::auth::Credentials;
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, Node, root_credentials};
 
 #[tokio::test]
-async fn puts_do_not_rotate_out_what_administrators_did() {
+async fn puts_do_not_rotate_administrative_records_out_of_the_audit_log() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[audit]\nfile_bytes_max = 4096\n");
     cluster.start_all();
     let (client, snapshot) = (cluster.client(), cluster.directory().join("saved.snap"));
     client.access().add_user("ann b").await.expect("added");
     client.access().grant_role("ann b", "root").await.expect("granted");
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&snapshot)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&snapshot)]);
     let data_dir = cluster.nodes[0].data_dir.clone();
     let read = |name: &str| fs::read_to_string(data_dir.join(name)).unwrap_or_default();
     let changes = || read("audit.log.1") + &read("audit.log");
-    eventually("they are changes", async || changes().contains("snapshot").then_some(())).await;
+    eventually("the actions are in the log of changes", async || {
+        changes().contains("snapshot").then_some(())
+    })
+    .await;
     while changes().contains("snapshot") {
         client.put("key", "value").await.expect("put");
     }
@@ -35,7 +39,7 @@ async fn puts_do_not_rotate_out_what_administrators_did() {
     let actions = Vec::from_iter(kept.iter().map(|line| line["action"].clone()));
     assert_eq!(actions, ["user_add", "user_grant_role", "snapshot", "user_remove"]);
     assert_eq!(kept[1]["target"], "\"ann b\" root");
-    let verified = done(&["audit", "verify", text(&data_dir.join("audit-admin.log"))]);
+    let verified = run_ok(&["audit", "verify", text(&data_dir.join("audit-admin.log"))]);
     assert!(verified.starts_with("4 lines verified"), "{verified}");
 }
 
@@ -59,7 +63,7 @@ async fn a_hello_cannot_forge_a_log_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_word_that_is_a_name_and_another_members_id_is_refused() {
+async fn an_argument_that_is_a_name_and_another_members_id_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut nodes = Vec::from(["0", "1", "2"].map(|name| Node::new(name, directory.path())));
     let peers = Vec::from_iter(nodes.iter().map(|node| format!("{}={}", node.name, node.peer)));
@@ -84,11 +88,11 @@ async fn a_word_that_is_a_name_and_another_members_id_is_refused() {
         let line = run(refused, command);
         assert!(line.contains("2 is ambiguous") && line.contains("id:2 or name:2"), "{line}");
     }
-    assert_eq!(run(done, "move-leader name:2"), "node 3 is the leader\n");
-    assert_eq!(run(done, "move-leader id:1"), "node 1 is the leader\n");
-    // A removal that is repeated never reaches the member with that name.
+    assert_eq!(run(run_ok, "move-leader name:2"), "node 3 is the leader\n");
+    assert_eq!(run(run_ok, "move-leader id:1"), "node 1 is the leader\n");
+    // Repeating a removal by ID never affects the member that has the same text as its name.
     for _ in 0..2 {
-        assert_eq!(run(done, "member remove id:2"), "node 2 was removed\n");
+        assert_eq!(run(run_ok, "member remove id:2"), "node 2 was removed\n");
     }
     assert!(run(refused, "member remove 2").contains("ambiguous"));
     let members = cluster.client_of(0).cluster().members().await.expect("listed");

@@ -1,4 +1,4 @@
-//! What `doctor` and the metrics say about backups and certificates.
+//! What `doctor` and the metrics report about backups and certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,8 +11,8 @@ use crate::cluster::join::metric;
 
 const FAILING: &str = "chainfire_backup_failing";
 
-/// Waits until `doctor`, asking the first node, has this finding.
-async fn wait_found(cluster: &Cluster, check: &str, level: &str, text: &str) {
+/// Waits until `doctor`, run against the first node, reports this finding.
+async fn wait_for_finding(cluster: &Cluster, check: &str, level: &str, text: &str) {
     let endpoint = cluster.nodes[0].client.to_string();
     eventually(text, async || {
         let output = chainfire(&["--endpoints", &endpoint, "-o", "json", "doctor"]);
@@ -31,7 +31,7 @@ fn write(path: &Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_reports_each_members_backup_until_it_has_arrived() {
+async fn doctor_reports_each_members_backup_until_it_is_uploaded() {
     let mut cluster = Cluster::new(2);
     let [directory, command] = ["backups", "upload"].map(|name| cluster.directory().join(name));
     let section = format!("[backup]\ndirectory = {directory:?}\ncommand = {command:?}\n");
@@ -39,25 +39,25 @@ async fn doctor_reports_each_members_backup_until_it_has_arrived() {
     cluster.nodes[1].set_config(&section);
     cluster.start_all();
     cluster.nodes[1].wait_logged("backup.directory").await;
-    wait_found(&cluster, "backup", "failed", "n2 has no backup yet; backup.directory").await;
+    wait_for_finding(&cluster, "backup", "failed", "n2 has no backup yet; backup.directory").await;
     let interval = |node| metric(node, "chainfire_backup_interval_seconds");
     assert_eq!(Vec::from_iter(cluster.nodes.iter().map(interval)), [0.0, 3_600.0]);
     assert_eq!(metric(&cluster.nodes[1], FAILING), 1.0);
 
     fs::create_dir(&directory).expect("created");
     cluster.nodes[1].restart();
-    wait_found(&cluster, "backup", "failed", " ago; backup.command").await;
+    wait_for_finding(&cluster, "backup", "failed", " ago; backup.command").await;
 
     // A restart does not hide that the backup has not left the machine.
     write(&command, "#!/bin/sh\nexit 7\n");
     cluster.nodes[1].restart();
-    wait_found(&cluster, "backup", "failed", "exit status: 7").await;
+    wait_for_finding(&cluster, "backup", "failed", "exit status: 7").await;
 
     write(&command, "#!/bin/sh\n");
     cluster.nodes[1].restart();
     let files = || fs::read_dir(&directory).expect("listed").count();
     eventually("only the backup is left", async || (files() == 1).then_some(())).await;
-    wait_found(&cluster, "backup", "ok", "n2 took its last backup").await;
+    wait_for_finding(&cluster, "backup", "ok", "n2 took its last backup").await;
     assert_eq!(metric(&cluster.nodes[1], FAILING), 0.0);
 }
 
@@ -78,7 +78,8 @@ async fn doctor_fails_until_an_expiring_certificate_is_replaced() {
     cluster.nodes[0]
         .set_config(&format!("[tls.http]\ncertificate = {certificate:?}\nkey = {key:?}\n"));
     cluster.start_all();
-    wait_found(&cluster, "certificate", "failed", "http certificate of n1 expires in 2 days").await;
+    wait_for_finding(&cluster, "certificate", "failed", "http certificate of n1 expires in 2 days")
+        .await;
     issue(90);
-    wait_found(&cluster, "certificate", "ok", "expires in 90 days").await;
+    wait_for_finding(&cluster, "certificate", "ok", "expires in 90 days").await;
 }

@@ -1,5 +1,5 @@
-//! Members whose data directory was filled by hand, from a backup or from a copy: what is there is
-//! not sent again, and what does not belong to the cluster's log is replaced.
+//! Members whose data directory was pre-seeded from a backup or a copy. The leader sends only the
+//! log tail, unless the state does not match the cluster's log and must be replaced.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use chainfire::types::{JoinPhase, JoinTarget};
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, Node, cluster_key_file};
 use crate::cluster::join::{check_equal, join_of, metric, put_all};
 
 const RECEIVED: &str = "chainfire_snapshot_received_bytes_total";
 const INSTALLED: &str = "chainfire_snapshots_total{kind=\"installed\"}";
 
-/// Copies a directory with everything in it.
+/// Copies a directory recursively.
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a writable directory");
-    for entry in fs::read_dir(from).expect("there") {
-        let entry = entry.expect("there");
+    for entry in fs::read_dir(from).expect("it exists") {
+        let entry = entry.expect("it exists");
         let to = to.join(entry.file_name());
         if entry.path().is_dir() {
             copy(&entry.path(), &to);
@@ -28,21 +28,21 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What `snapshot restore` and `snapshot detach` print, and the command in it.
+/// Extracts the start command from the output of `snapshot restore` or `snapshot detach`.
 fn printed_command(printed: &str) -> String {
     let (_, command) = printed.trim_end().split_once("start it with: ").expect("a command");
     command.to_owned()
 }
 
-/// Takes a copy away from the member it is of; answers the printed command.
+/// Detaches a copied data directory from its member, and returns the printed start command.
 fn detach(copy: &Path, name: &str) -> String {
     let key = text(cluster_key_file());
     let arguments = ["snapshot", "detach", text(copy), "--name", name, "--cluster-key", key];
-    printed_command(&done(&arguments))
+    printed_command(&run_ok(&arguments))
 }
 
-/// Adds a node that is started by a printed command, and starts it.
-fn start_by(cluster: &mut Cluster, name: &str, data_dir: &Path, command: &str) -> usize {
+/// Adds a node and starts it with a printed command. Returns its index.
+fn start_with_command(cluster: &mut Cluster, name: &str, data_dir: &Path, command: &str) -> usize {
     let mut node = Node::at(name, cluster.directory(), data_dir);
     node.set_command(command);
     node.start();
@@ -50,7 +50,7 @@ fn start_by(cluster: &mut Cluster, name: &str, data_dir: &Path, command: &str) -
     cluster.nodes.len() - 1
 }
 
-/// The copy of the first node's directory, taken while it is stopped.
+/// Stops the first node, copies its data directory, and restarts it. Returns the copy.
 fn copy_of_the_first(cluster: &mut Cluster, name: &str) -> PathBuf {
     let data_dir = cluster.directory().join(name);
     assert!(cluster.nodes[0].terminate().success());
@@ -60,42 +60,49 @@ fn copy_of_the_first(cluster: &mut Cluster, name: &str) -> PathBuf {
     data_dir
 }
 
-/// The node has become a member, and received no byte of a snapshot.
-async fn check_only_the_tail_was_sent(cluster: &Cluster, place: usize) {
-    let node = &cluster.nodes[place];
+/// Checks that the node joined without receiving a snapshot.
+async fn check_only_the_tail_was_sent(cluster: &Cluster, index: usize) {
+    let node = &cluster.nodes[index];
     assert_eq!((metric(node, RECEIVED), metric(node, INSTALLED)), (0.0, 0.0), "no snapshot");
-    let join = join_of(&cluster.client(), &node.name).await.expect("it is remembered");
+    let join = join_of(&cluster.client(), &node.name).await.expect("the join is recorded");
     assert_eq!(join.join.progress.phase, JoinPhase::Joined);
     assert_eq!((join.join.progress.bytes, join.join.progress.source), (0, None));
-    let given = join.join.progress.snapshot.expect("where it stood").index;
-    let last = cluster.client_of(0).cluster().status().await.expect("answered").last_log_index;
+    let seeded_index = join.join.progress.snapshot.expect("a snapshot position").index;
+    let last = cluster.client_of(0).cluster().status().await.expect("a response").last_log_index;
     let appended = metric(node, "chainfire_log_commit_entries_sum");
-    assert!(appended <= (last - given) as f64, "{appended} of {} entries", last - given);
-    assert!(node.log().contains("only its tail is sent"), "it says so");
+    assert!(
+        appended <= (last - seeded_index) as f64,
+        "{appended} of {} entries",
+        last - seeded_index
+    );
+    assert!(
+        node.log().contains("only its tail is sent"),
+        "the node logs that it needs no snapshot"
+    );
     check_equal(cluster).await;
 }
 
-/// The node has become a member by a snapshot, and said why.
-async fn check_it_was_replaced(cluster: &Cluster, place: usize, reason: &str) {
-    let node = &cluster.nodes[place];
+/// Checks that the node joined through a snapshot and logged the reason.
+async fn check_it_was_replaced(cluster: &Cluster, index: usize, reason: &str) {
+    let node = &cluster.nodes[index];
     assert!(metric(node, RECEIVED) > 0.0 && metric(node, INSTALLED) == 1.0, "a whole snapshot");
     let log = node.log();
     let line = log.lines().find(|line| line.contains("does not continue the state"));
-    let line = line.unwrap_or_else(|| panic!("it does not say so: {log}"));
+    let line = line.unwrap_or_else(|| panic!("the replacement was not logged: {log}"));
     assert!(line.contains(reason), "{line}");
     check_equal(cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_backup_becomes_a_member_by_the_printed_command_and_only_the_tail_is_sent() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 100, 1_000).await;
     let backup = cluster.directory().join("backup.snap");
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
     put_all(&client, 20, 500).await;
     let data_dir = cluster.directory().join("n2");
-    let printed = done(&[
+    let printed = run_ok(&[
         "snapshot",
         "restore",
         text(&backup),
@@ -108,51 +115,51 @@ async fn a_restored_backup_becomes_a_member_by_the_printed_command_and_only_the_
     ]);
     let command = printed_command(&printed);
     assert!(command.contains(&format!("--join {}", cluster.endpoints())), "{command}");
-    let place = start_by(&mut cluster, "n2", &data_dir, &command);
-    cluster.nodes[place].wait_ready();
-    check_only_the_tail_was_sent(&cluster, place).await;
-    // It is a member like any other, also after a restart by the same command.
-    assert!(cluster.nodes[place].terminate().success());
-    cluster.nodes[place].start();
-    cluster.nodes[place].wait_ready();
+    let index = start_with_command(&mut cluster, "n2", &data_dir, &command);
+    cluster.nodes[index].wait_ready();
+    check_only_the_tail_was_sent(&cluster, index).await;
+    // It is now an ordinary member, and restarts with the same command.
+    assert!(cluster.nodes[index].terminate().success());
+    cluster.nodes[index].start();
+    cluster.nodes[index].wait_ready();
     client.put("after", "x").await.expect("both vote");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copy_of_a_stopped_member_becomes_another_one_and_only_the_tail_is_sent() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 100, 1_000).await;
     let data_dir = copy_of_the_first(&mut cluster, "n2");
     put_all(&client, 20, 500).await;
     let command = detach(&data_dir, "n2");
-    let place = start_by(&mut cluster, "n2", &data_dir, &command);
-    cluster.nodes[place].wait_ready();
-    check_only_the_tail_was_sent(&cluster, place).await;
+    let index = start_with_command(&mut cluster, "n2", &data_dir, &command);
+    cluster.nodes[index].wait_ready();
+    check_only_the_tail_was_sent(&cluster, index).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filled_directory_waits_for_member_add_and_only_the_tail_is_sent() {
-    let mut cluster = Cluster::of_one();
+async fn a_preseeded_directory_waits_for_member_add_and_only_the_tail_is_sent() {
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 100, 1_000).await;
     let data_dir = copy_of_the_first(&mut cluster, "n2");
     let command = detach(&data_dir, "n2").replace("--join", "--bootstrap-from");
-    let place = start_by(&mut cluster, "n2", &data_dir, &command);
-    eventually("it waits to be added", async || {
+    let index = start_with_command(&mut cluster, "n2", &data_dir, &command);
+    eventually("the node waits to be added", async || {
         let join = join_of(&client, "n2").await?;
         (join.join.progress.phase == JoinPhase::Waiting).then_some(())
     })
     .await;
-    cluster.nodes[place].wait_logged("'chainfire member add n2'").await;
+    cluster.nodes[index].wait_logged("'chainfire member add n2'").await;
     put_all(&client, 20, 500).await;
     client.cluster().add("n2", JoinTarget::Voter).await.expect("added");
-    cluster.nodes[place].wait_ready();
-    check_only_the_tail_was_sent(&cluster, place).await;
+    cluster.nodes[index].wait_ready();
+    check_only_the_tail_was_sent(&cluster, index).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_the_log_has_left_behind_is_replaced_and_the_node_says_so() {
+async fn a_backup_older_than_the_log_is_replaced_and_the_reason_is_logged() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config(
         "[raft]\nlog_bytes_max = 1048576\nlog_kept_entries = 0\nsnapshot_every_entries = 10\n",
@@ -161,9 +168,9 @@ async fn a_backup_that_the_log_has_left_behind_is_replaced_and_the_node_says_so(
     let client = cluster.client();
     put_all(&client, 10, 1_000).await;
     let backup = cluster.directory().join("backup.snap");
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
-    let held = client.cluster().status().await.expect("answered").last_log_index;
-    eventually("the log begins later", async || {
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&backup)]);
+    let held = client.cluster().status().await.expect("a response").last_log_index;
+    eventually("the log is purged past the backup", async || {
         put_all(&client, 20, 20_000).await;
         let purged = metric(&cluster.nodes[0], "chainfire_raft_purged_log_index");
         (purged > held as f64).then_some(())
@@ -171,7 +178,7 @@ async fn a_backup_that_the_log_has_left_behind_is_replaced_and_the_node_says_so(
     .await;
     let data_dir = cluster.directory().join("n2");
     let key = text(cluster_key_file());
-    let printed = done(&[
+    let printed = run_ok(&[
         "snapshot",
         "restore",
         text(&backup),
@@ -182,22 +189,22 @@ async fn a_backup_that_the_log_has_left_behind_is_replaced_and_the_node_says_so(
         "--cluster-key",
         key,
     ]);
-    let place = start_by(&mut cluster, "n2", &data_dir, &printed_command(&printed));
-    cluster.nodes[place].wait_ready();
-    check_it_was_replaced(&cluster, place, "the log begins after entry").await;
+    let index = start_with_command(&mut cluster, "n2", &data_dir, &printed_command(&printed));
+    cluster.nodes[index].wait_ready();
+    check_it_was_replaced(&cluster, index, "the log begins after entry").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_went_another_way_is_replaced_though_the_log_has_its_index() {
-    let mut cluster = Cluster::of_one();
+async fn a_diverged_copy_is_replaced_although_the_log_has_its_index() {
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 20, 500).await;
     assert!(cluster.nodes[0].terminate().success());
     let data_dir = cluster.directory().join("n2");
     copy(&cluster.nodes[0].data_dir, &data_dir);
-    // The copy runs for a while as the node it was, where nobody can tell.
-    let double = Node::at("n1", data_dir.parent().expect("there"), &data_dir);
-    let mut other = Cluster::of(vec![double]);
+    // The copy runs in isolation under the original's identity, and diverges.
+    let duplicate = Node::at("n1", data_dir.parent().expect("it exists"), &data_dir);
+    let mut other = Cluster::of(vec![duplicate]);
     for _ in 0..3 {
         other.nodes[0].start();
         other.nodes[0].wait_ready();
@@ -211,38 +218,38 @@ async fn a_copy_that_went_another_way_is_replaced_though_the_log_has_its_index()
         &format!("--join {}", other.endpoints()),
         &format!("--join {}", cluster.endpoints()),
     );
-    let place = start_by(&mut cluster, "n2", &data_dir, &command);
-    cluster.nodes[place].wait_ready();
-    check_it_was_replaced(&cluster, place, "but the log's entry has term").await;
+    let index = start_with_command(&mut cluster, "n2", &data_dir, &command);
+    cluster.nodes[index].wait_ready();
+    check_it_was_replaced(&cluster, index, "but the log's entry has term").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_of_another_cluster_is_refused_by_name_and_nothing_is_begun() {
-    let mut one = Cluster::of_one();
-    let other = Cluster::of_one();
+async fn a_state_of_another_cluster_is_rejected_before_a_join_starts() {
+    let mut one = Cluster::single_node();
+    let other = Cluster::single_node();
     put_all(&one.client(), 5, 100).await;
     let data_dir = copy_of_the_first(&mut one, "n2");
     let command = detach(&data_dir, "n2").replace(&one.endpoints(), &other.endpoints());
-    let place = start_by(&mut one, "n2", &data_dir, &command);
-    assert_eq!(one.nodes[place].wait_exit().code(), Some(1));
-    let log = one.nodes[place].log();
+    let index = start_with_command(&mut one, "n2", &data_dir, &command);
+    assert_eq!(one.nodes[index].wait_exit().code(), Some(1));
+    let log = one.nodes[index].log();
     let last = log.lines().last().expect("a reason");
     assert!(last.contains("the node belongs to cluster"), "{last}");
     assert!(
-        other.client().cluster().joins().await.expect("answered").is_empty(),
-        "nothing was begun"
+        other.client().cluster().joins().await.expect("a response").is_empty(),
+        "no join was started"
     );
-    // It is as it was, and joins the cluster it is of.
+    // The directory is unchanged, and can still join its own cluster.
     let joins = command.replace(&other.endpoints(), &one.nodes[0].client.to_string());
-    one.nodes[place].set_command(&joins);
-    one.nodes[place].start();
-    one.nodes[place].wait_ready();
-    check_only_the_tail_was_sent(&one, place).await;
+    one.nodes[index].set_command(&joins);
+    one.nodes[index].start();
+    one.nodes[index].wait_ready();
+    check_only_the_tail_was_sent(&one, index).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_a_member_that_runs_or_was_killed_is_refused_by_name() {
-    let mut cluster = Cluster::of_one();
+async fn a_copy_of_a_running_or_killed_member_cannot_be_detached() {
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 50, 1_000).await;
     let detached = |name: &str| {
@@ -257,7 +264,7 @@ async fn a_copy_of_a_member_that_runs_or_was_killed_is_refused_by_name() {
     copy(&cluster.nodes[0].data_dir, &data_dir);
     let line = refused(&["snapshot", "detach", text(&data_dir), "--name", "n2"]);
     assert!(line.contains("did not shut down cleanly"), "{line}");
-    // Started and stopped, it is one that can be copied.
+    // After a clean shutdown, a copy can be detached.
     cluster.nodes[0].start();
     cluster.nodes[0].wait_ready();
     let data_dir = copy_of_the_first(&mut cluster, "n2");

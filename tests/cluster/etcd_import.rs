@@ -1,4 +1,4 @@
-//! Moving in from a cluster that speaks etcd's API, which another of our own does.
+//! Importing from etcd. A second Chainfire cluster serves as the live source.
 
 mod exact;
 mod writers;
@@ -11,12 +11,12 @@ use chainfire::types::{KeyRange, Permission, PermissionKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, command, dump, free_address, root_credentials};
 
 const TTL: Duration = Duration::from_secs(600);
 
-/// Key, value and lease of every pair.
+/// Returns the key, value and lease of every pair.
 async fn pairs(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
     let all = dump(client).await.expect("the cluster serves");
     all.into_iter().map(|pair| (pair.key, pair.value, pair.lease)).collect()
@@ -27,7 +27,7 @@ async fn a_cluster_is_copied_while_it_changes() {
     let mut from = Cluster::new(1);
     from.nodes[0].etcd = Some(free_address());
     from.start_all();
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     let (old, new) = (from.client(), to.client());
     for key in 0..300 {
         old.put(format!("k/{key:03}"), vec![b'v'; key * 50]).await.expect("the cluster serves");
@@ -43,7 +43,7 @@ async fn a_cluster_is_copied_while_it_changes() {
 
     let root = root_credentials();
     let login = format!("{}:{}", root.access_key_id, root.secret_access_key.expose());
-    let url = format!("http://{}", from.nodes[0].etcd.expect("it was given one"));
+    let url = format!("http://{}", from.nodes[0].etcd.expect("the etcd listener is enabled"));
     let endpoints = to.endpoints();
     let arguments = ["--endpoints", &endpoints, "import", "--from-etcd", &url];
     let mut import = Command::from(command(&arguments))
@@ -54,13 +54,13 @@ async fn a_cluster_is_copied_while_it_changes() {
         .kill_on_drop(true)
         .spawn()
         .expect("the binary starts");
-    let mut told = BufReader::new(import.stdout.take().expect("it is piped")).lines();
-    let copied = told.next_line().await.expect("it reads").unwrap_or_default();
+    let mut lines = BufReader::new(import.stdout.take().expect("the stream is piped")).lines();
+    let copied = lines.next_line().await.expect("the I/O succeeds").unwrap_or_default();
     let mut errors = String::new();
     if !copied.starts_with("copied 301 keys") || !copied.ends_with("1 leases, 1 users and 1 roles")
     {
-        let mut pipe = import.stderr.take().expect("it is piped");
-        pipe.read_to_string(&mut errors).await.expect("it reads");
+        let mut pipe = import.stderr.take().expect("the stream is piped");
+        pipe.read_to_string(&mut errors).await.expect("the I/O succeeds");
         panic!("{copied} {errors}");
     }
 
@@ -69,10 +69,10 @@ async fn a_cluster_is_copied_while_it_changes() {
     let second = old.leases().grant(TTL).await.expect("the cluster serves").id;
     old.put("leased too", "2").lease(second).await.expect("the cluster serves");
     old.delete_range(KeyRange::prefix("k/1")).await.expect("the cluster serves");
-    let pid = import.id().expect("it runs").to_string();
-    let ended = std::process::Command::new("kill").args(["-TERM", &pid]).status();
-    assert!(ended.expect("kill is there").success());
-    let output = import.wait_with_output().await.expect("it ends");
+    let pid = import.id().expect("the process is running").to_string();
+    let signalled = std::process::Command::new("kill").args(["-TERM", &pid]).status();
+    assert!(signalled.expect("kill is installed").success());
+    let output = import.wait_with_output().await.expect("the command exits");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     assert!(errors.contains("passwords are not imported"), "{errors}");
@@ -87,8 +87,8 @@ async fn a_cluster_is_copied_while_it_changes() {
 }
 
 #[test]
-fn what_cannot_be_imported_says_so() {
-    let to = Cluster::of_one();
+fn an_unusable_import_source_is_reported_in_one_line() {
+    let to = Cluster::single_node();
     let endpoints = to.endpoints();
     let nowhere = format!("http://{}", free_address());
     let snapshot = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/README.md");
@@ -109,13 +109,13 @@ fn what_cannot_be_imported_says_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_etcd_is_imported() {
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     let endpoints = to.endpoints();
     let snapshot = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
     let arguments = ["--endpoints", &endpoints, "import", "--from-etcd-snapshot", snapshot];
     let output = command(&arguments).output().expect("the binary starts");
-    let told = String::from_utf8_lossy(&output.stdout);
-    assert!(told.contains("imported 303 keys up to revision 307, and 1 leases"), "{output:?}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("imported 303 keys up to revision 307, and 1 leases"), "{output:?}");
     let client = to.client();
     let leased = client.get("leased").await.expect("the cluster serves").expect("imported");
     assert_eq!((&leased.value[..], leased.lease), (&b"value"[..], 4_660));
@@ -127,17 +127,17 @@ const TRANSACTIONS: &str =
 /// Sub-revisions 116 and 372 end with the byte that marks a tombstone.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_put_of_a_large_transaction_is_imported_from_a_snapshot() {
-    let to = Cluster::of_one();
-    done(&["--endpoints", &to.endpoints(), "import", "--from-etcd-snapshot", TRANSACTIONS]);
+    let to = Cluster::single_node();
+    run_ok(&["--endpoints", &to.endpoints(), "import", "--from-etcd-snapshot", TRANSACTIONS]);
     let expected = (0..400).map(|n| (format!("k{n:03}").into(), format!("v{n:03}").into(), 0));
     assert_eq!(pairs(&to.client()).await, expected.collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_etcd_database_is_refused_before_anything_is_written() {
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     let (endpoints, file) = (to.endpoints(), to.directory().join("etcd.db"));
-    done(&["--endpoints", &endpoints, "snapshot", "save", text(&file)]);
+    run_ok(&["--endpoints", &endpoints, "snapshot", "save", text(&file)]);
     let snapshot = std::fs::read(TRANSACTIONS).expect("a fixture");
     let database = &snapshot[..snapshot.len() - 32];
     let replaced = |old: &[u8], new: &[u8]| {

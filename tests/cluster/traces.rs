@@ -1,4 +1,4 @@
-//! A slow write can be followed from the node that took it to the leader.
+//! A slow write can be traced from the node that received it to the leader.
 
 use std::collections::HashSet;
 use std::io::{Read, Write};
@@ -13,12 +13,12 @@ use crate::cluster::harness::Cluster;
 /// Every span that was sent to a collector.
 type Spans = Arc<Mutex<Vec<Value>>>;
 
-/// Something that takes OTLP over HTTP, for as long as the process lives.
+/// Starts an OTLP/HTTP collector that runs until the test process exits.
 fn collector() -> (SocketAddr, Spans) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");
     let spans = Spans::default();
-    let taken = Arc::clone(&spans);
+    let received = Arc::clone(&spans);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.expect("accepted");
@@ -36,14 +36,14 @@ fn collector() -> (SocketAddr, Spans) {
                 }
             };
             let found = message["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array();
-            taken.lock().expect("no panic").extend(found.expect("spans").iter().cloned());
+            received.lock().expect("no panic").extend(found.expect("spans").iter().cloned());
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}").expect("sent");
         }
     });
     (address, spans)
 }
 
-/// The traces in the lines of a log that say `what`.
+/// Returns the trace IDs in the log lines that contain `what`.
 fn traces<'a>(log: &'a str, what: &str) -> Vec<&'a str> {
     let lines = log.lines().filter(|line| line.contains(what));
     let trace = |line: &'a str| line.split_once("trace=")?.1.split_whitespace().next();
@@ -62,15 +62,19 @@ async fn one_trace_is_in_the_logs_of_both_nodes() {
     let client = cluster.client_of(follower);
     eventually("a write was slow on both nodes", async || {
         client.put("key", "value").await.ok()?;
-        let (asked, led) = (cluster.nodes[follower].log(), cluster.nodes[leader].log());
-        let committed = traces(&led, "slow: commit and apply");
-        traces(&asked, "slow: put").iter().any(|trace| committed.contains(trace)).then_some(())
+        let (follower_log, leader_log) =
+            (cluster.nodes[follower].log(), cluster.nodes[leader].log());
+        let committed = traces(&leader_log, "slow: commit and apply");
+        traces(&follower_log, "slow: put")
+            .iter()
+            .any(|trace| committed.contains(trace))
+            .then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_gets_the_parts_of_a_slow_write_in_one_trace() {
+async fn a_collector_gets_the_spans_of_a_slow_write_in_one_trace() {
     let (address, spans) = collector();
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
@@ -79,7 +83,7 @@ async fn a_collector_gets_the_parts_of_a_slow_write_in_one_trace() {
     cluster.start_all();
     let follower = (cluster.leader().await + 1) % 3;
     let client = cluster.client_of(follower);
-    eventually("both nodes told of the same write", async || {
+    eventually("both nodes export spans of the same write", async || {
         client.put("key", "value").await.ok()?;
         let spans = spans.lock().expect("no panic");
         let named = |name: &'static str| spans.iter().filter(move |span| span["name"] == name);

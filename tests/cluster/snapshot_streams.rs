@@ -18,10 +18,10 @@ async fn joining(config: &str) -> (Cluster, Holds) {
     cluster.nodes[0].set_config(config);
     cluster.start_all();
     put_all(&cluster.client(), STATE_MIB, MIB).await;
-    let (holds, place) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
-    holds.govern(&mut cluster.nodes[place]);
+    let (holds, index) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
+    holds.attach(&mut cluster.nodes[index]);
     holds.hold(COMMIT);
-    cluster.nodes[place].start();
+    cluster.nodes[index].start();
     holds.wait_reached(COMMIT).await;
     (cluster, holds)
 }
@@ -29,8 +29,8 @@ async fn joining(config: &str) -> (Cluster, Holds) {
 async fn check_joined(cluster: &Cluster, files_written: usize) {
     cluster.nodes[1].wait_ready();
     check_equal(cluster).await;
-    let count = |place: usize, name| {
-        fs::read_dir(cluster.nodes[place].data_dir.join(name)).expect("listed").count()
+    let count = |index: usize, name| {
+        fs::read_dir(cluster.nodes[index].data_dir.join(name)).expect("listed").count()
     };
     assert_eq!(cluster.nodes[0].log().matches("wrote a snapshot").count(), files_written);
     eventually("no file on the source", async || (count(0, "snapshots") == 0).then_some(())).await;
@@ -60,7 +60,7 @@ async fn a_source_that_restarts_sends_a_new_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_whose_history_gives_way_to_the_quota_is_replaced_by_a_file() {
+async fn a_stream_whose_history_is_compacted_for_the_quota_is_replaced_by_a_file() {
     let (cluster, holds) = joining(&format!("[storage]\nquota_bytes = {}\n", 36 * MIB)).await;
     put_all(&cluster.client_of(0), 16, MIB).await;
     holds.release(COMMIT);
@@ -81,16 +81,16 @@ async fn an_abandoned_stream_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_for_the_rate_limit_is_no_stall() {
+async fn a_pause_for_the_rate_limit_does_not_count_as_a_stall() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 400000\n");
     cluster.start_all();
     put_all(&cluster.client(), 2, MIB).await;
-    let place = cluster.add_joining("n2");
-    cluster.nodes[place].set_config("[snapshot]\ntransfer_stall_ms = 1000\n");
-    cluster.nodes[place].start();
+    let index = cluster.add_joining("n2");
+    cluster.nodes[index].set_config("[snapshot]\ntransfer_stall_ms = 1000\n");
+    cluster.nodes[index].start();
     check_joined(&cluster, 0).await;
-    assert_eq!(metric(&cluster.nodes[place], RECEIVED) as usize / MIB, 2);
+    assert_eq!(metric(&cluster.nodes[index], RECEIVED) as usize / MIB, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,12 +100,12 @@ async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kil
         node.set_config("[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n");
     }
     let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[2]);
+    holds.attach(&mut cluster.nodes[2]);
     cluster.start_all();
     cluster.nodes[2].kill();
     let client = cluster.client_of(0);
     client.put("missed", "x").await.expect("acknowledged");
-    let missed = client.cluster().status().await.expect("answered").last_log_index as f64;
+    let missed = client.cluster().status().await.expect("a response").last_log_index as f64;
     eventually("the log is purged", async || {
         put_all(&client, 4, MIB).await;
         let is_purged = |node| metric(node, "chainfire_raft_purged_log_index") > missed + 1.0;
@@ -116,7 +116,7 @@ async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kil
     cluster.nodes[2].start();
     holds.wait_reached("install.built").await;
     cluster.nodes[2].wait_logged("receiving a snapshot").await;
-    crate::cluster::doctor::wait_found(&cluster.endpoints(), &["warning: n3 is "]).await;
+    crate::cluster::doctor::wait_for_findings(&cluster.endpoints(), &["warning: n3 is "]).await;
     cluster.nodes[2].kill();
     holds.release("install.built");
     cluster.nodes[2].start();

@@ -1,5 +1,5 @@
-//! Nodes whose state is not what was written: they repair themselves from the others, and serve
-//! nothing before they have.
+//! Nodes with a corrupt or diverged state repair it from other members, and serve nothing until
+//! they have.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -9,7 +9,7 @@ use chainfire::client::Client;
 use chainfire::types::KeyValue;
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, text};
+use crate::cluster::backup::{run_ok, text};
 use crate::cluster::harness::{Cluster, Node, dump, put_concurrently};
 
 const KEYS: usize = 200;
@@ -26,7 +26,7 @@ fn state_file(data_dir: &Path) -> PathBuf {
     data_dir.join("state").join(epoch).join("data.mdb")
 }
 
-/// Makes both of LMDB's meta pages something else, so that the state does not open.
+/// Overwrites both of LMDB's meta pages, so that the state fails to open.
 fn damage_state(node: &Node) {
     let path = state_file(&node.data_dir);
     let file = OpenOptions::new().write(true).open(&path).expect("the state is there");
@@ -35,26 +35,27 @@ fn damage_state(node: &Node) {
     }
 }
 
-async fn contents_of(cluster: &Cluster, place: usize) -> Vec<KeyValue> {
-    dump(&cluster.client_of(place)).await.expect("read through the node itself")
+async fn contents_of(cluster: &Cluster, index: usize) -> Vec<KeyValue> {
+    dump(&cluster.client_of(index)).await.expect("read through the node itself")
 }
 
-/// The node at `place` holds what the others hold, and a quorum can be made with it alone.
-async fn is_whole(cluster: &mut Cluster, place: usize) {
+/// Checks that the node at `index` has the same data as another member and counts toward the
+/// quorum.
+async fn check_healthy(cluster: &mut Cluster, index: usize) {
     cluster.wait_converged().await;
-    let expected = contents_of(cluster, (place + 1) % 3).await;
-    assert_eq!(contents_of(cluster, place).await, expected);
-    let status = cluster.status_of(place).await.expect("it answers");
+    let expected = contents_of(cluster, (index + 1) % 3).await;
+    assert_eq!(contents_of(cluster, index).await, expected);
+    let status = cluster.status_of(index).await.expect("the node responds");
     assert_eq!(status.untrusted, []);
-    cluster.nodes[(place + 1) % 3].kill();
+    cluster.nodes[(index + 1) % 3].kill();
     let client = cluster.client();
     client.put("counts", "again").await.expect("two of three are a quorum");
-    cluster.nodes[(place + 1) % 3].start();
-    cluster.nodes[(place + 1) % 3].wait_ready();
+    cluster.nodes[(index + 1) % 3].start();
+    cluster.nodes[(index + 1) % 3].wait_ready();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_state_does_not_open_heals_before_it_serves() {
+async fn a_follower_whose_state_does_not_open_repairs_it_before_it_serves() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     fill(&client, "before").await;
@@ -65,7 +66,7 @@ async fn a_follower_whose_state_does_not_open_heals_before_it_serves() {
     damage_state(&cluster.nodes[follower]);
     let incoming = cluster.nodes[follower].data_dir.join("incoming");
     for attempt in 0..5 {
-        // As many were cut, each with a snapshot of its own.
+        // Simulate interrupted transfers, each of a different snapshot.
         fs::write(incoming.join(format!("{attempt:064}.part")), "a part").expect("writable");
     }
     cluster.nodes[follower].start();
@@ -73,28 +74,28 @@ async fn a_follower_whose_state_does_not_open_heals_before_it_serves() {
     assert!(cluster.nodes[follower].log().contains("the state was replaced by a healthy one"));
     assert!(fs::read_dir(incoming).expect("a directory").count() <= 1, "the disk would fill up");
     let files = fs::read_dir(cluster.nodes[follower].data_dir.join("snapshots")).expect("listed");
-    assert_eq!(files.count(), 0, "a file of the untrusted state could be passed on");
-    is_whole(&mut cluster, follower).await;
+    assert_eq!(files.count(), 0, "a snapshot of the untrusted state could be sent to others");
+    check_healthy(&mut cluster, follower).await;
 
-    // What it took is there after a restart as well.
+    // The repaired state survives a restart.
     cluster.nodes[follower].restart();
     cluster.nodes[follower].wait_ready();
-    is_whole(&mut cluster, follower).await;
+    check_healthy(&mut cluster, follower).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_pointer_to_the_state_is_healed_too() {
+async fn a_corrupt_pointer_to_the_state_is_repaired() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;
     assert!(cluster.nodes[1].terminate().success());
     fs::write(cluster.nodes[1].data_dir.join("state/CURRENT"), "7 00000000\n").expect("writable");
     cluster.nodes[1].start();
     cluster.nodes[1].wait_ready();
-    is_whole(&mut cluster, 1).await;
+    check_healthy(&mut cluster, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_three_that_are_damaged_heal_from_the_third_which_leads_nobody() {
+async fn two_corrupt_members_repair_from_the_third_without_a_leader() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;
     cluster.wait_converged().await;
@@ -103,7 +104,7 @@ async fn two_of_three_that_are_damaged_heal_from_the_third_which_leads_nobody() 
     }
     damage_state(&cluster.nodes[0]);
     damage_state(&cluster.nodes[2]);
-    // The damaged ones first: they wait, and say why, until there is somebody healthy.
+    // Start the corrupt members first. They wait for a healthy member, and report why.
     cluster.nodes[0].start();
     cluster.nodes[2].start();
     for damaged in [0, 2] {
@@ -119,15 +120,15 @@ async fn two_of_three_that_are_damaged_heal_from_the_third_which_leads_nobody() 
     for node in &cluster.nodes {
         node.wait_ready();
     }
-    is_whole(&mut cluster, 0).await;
+    check_healthy(&mut cluster, 0).await;
     let metrics = http(&cluster.nodes[2], "/metrics").await;
     assert!(metrics.contains("chainfire_heals_total{outcome=\"healed\"} 1"), "{metrics}");
     assert!(metrics.contains("chainfire_untrusted{reason=\"state_damaged\"} 0"), "{metrics}");
 }
 
 #[test]
-fn a_single_node_with_a_damaged_state_stops_by_name() {
-    let mut cluster = Cluster::of_one();
+fn a_single_node_with_a_corrupt_state_exits_with_the_reason() {
+    let mut cluster = Cluster::single_node();
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());
     damage_state(node);
@@ -135,103 +136,103 @@ fn a_single_node_with_a_damaged_state_stops_by_name() {
         node.start();
         assert_eq!(node.wait_exit().code(), Some(18));
         let log = node.log();
-        let line = log.lines().last().expect("it says why");
+        let line = log.lines().last().expect("an error line");
         assert!(line.contains("no other member is known to repair it from"), "{line}");
         assert!(line.contains("chainfire snapshot restore"), "{line}");
     }
 }
 
-/// Waits until the node has replaced its state, and answers again.
-async fn has_healed(cluster: &Cluster, place: usize) {
+/// Waits until the node has replaced its state and responds again.
+async fn wait_repaired(cluster: &Cluster, index: usize) {
     eventually("the node replaces its state", async || {
         let replaced =
-            cluster.nodes[place].log().contains("the state was replaced by a healthy one");
-        let status = cluster.status_of(place).await?;
+            cluster.nodes[index].log().contains("the state was replaced by a healthy one");
+        let status = cluster.status_of(index).await?;
         (replaced && status.untrusted.is_empty()).then_some(())
     })
     .await;
 }
 
-/// Three nodes, of which the one at `place` stores something else than the others under "wrong".
-fn of_which_one_decides_otherwise(place: usize) -> Cluster {
+/// Starts three nodes. The one at `index` diverges when it applies a put of the key "wrong".
+fn start_with_diverging_node(index: usize) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.nodes[place].set_environment("CHAINFIRE_DECIDES_OTHERWISE", "wrong");
+    cluster.nodes[index].set_environment("CHAINFIRE_DECIDES_OTHERWISE", "wrong");
     cluster.start_all();
     cluster
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_decided_otherwise_is_found_by_comparing_and_heals() {
-    let mut cluster = of_which_one_decides_otherwise(2);
+async fn a_diverged_follower_is_detected_by_comparison_and_repaired() {
+    let mut cluster = start_with_diverging_node(2);
     let client = cluster.client();
     make_leader(&cluster, 0).await;
     let pid = cluster.nodes[2].pid();
     client.put("wrong", "right").await.expect("written");
-    has_healed(&cluster, 2).await;
-    assert_eq!(cluster.nodes[2].pid(), pid, "the process went on");
+    wait_repaired(&cluster, 2).await;
+    assert_eq!(cluster.nodes[2].pid(), pid, "the process did not restart");
     assert!(cluster.nodes[2].log().contains("its state differs from the majority's"));
-    is_whole(&mut cluster, 2).await;
+    check_healthy(&mut cluster, 2).await;
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_decided_otherwise_hands_over_and_heals() {
-    let mut cluster = of_which_one_decides_otherwise(1);
+async fn a_diverged_leader_transfers_leadership_and_is_repaired() {
+    let mut cluster = start_with_diverging_node(1);
     let client = cluster.client();
     make_leader(&cluster, 1).await;
     client.put("wrong", "right").await.expect("written");
-    has_healed(&cluster, 1).await;
+    wait_repaired(&cluster, 1).await;
     assert!(cluster.nodes[1].log().contains("handing over leadership"));
-    let read = client.get("wrong").await.expect("read").expect("it is there");
+    let read = client.get("wrong").await.expect("read").expect("it exists");
     assert_eq!(read.value, "right");
-    is_whole(&mut cluster, 1).await;
+    check_healthy(&mut cluster, 1).await;
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_decided_otherwise_gives_no_snapshot_of_it() {
-    let mut cluster = of_which_one_decides_otherwise(2);
+async fn a_diverged_member_serves_no_snapshot() {
+    let mut cluster = start_with_diverging_node(2);
     let client = cluster.client();
     make_leader(&cluster, 0).await;
     client.put("wrong", "right").await.expect("written");
-    // At once: the members have not compared their states of themselves yet.
+    // Save immediately, before the periodic comparison of states has run.
     let backup = cluster.directory().join("backup.snap");
-    let asked = cluster.nodes[2].client.to_string();
-    done(&["--endpoints", &asked, "--timeout", "60s", "snapshot", "save", text(&backup)]);
+    let endpoint = cluster.nodes[2].client.to_string();
+    run_ok(&["--endpoints", &endpoint, "--timeout", "60s", "snapshot", "save", text(&backup)]);
     let saved = fs::read(&backup).expect("saved");
     let has = |value: &[u8]| saved.windows(value.len()).any(|bytes| bytes == value);
-    assert!(has(b"right"), "short values stand in a snapshot as they are");
-    assert!(!has(b"otherwise"), "it was saved before the node had healed");
+    assert!(has(b"right"), "short values appear verbatim in a snapshot");
+    assert!(!has(b"otherwise"), "the snapshot was saved before the repair");
     assert!(cluster.nodes[2].log().contains("its state differs from the majority's"));
-    is_whole(&mut cluster, 2).await;
+    check_healthy(&mut cluster, 2).await;
 }
 
-/// The guide says to save the state of each member then, to find out which one is right.
+/// In this case, the guide says to save each member's state to find out which one is correct.
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_saved_of_each_member_when_none_has_a_majority() {
+async fn each_member_serves_a_snapshot_when_no_state_has_a_majority() {
     let mut cluster = Cluster::new(2);
     cluster.nodes[1].set_environment("CHAINFIRE_DECIDES_OTHERWISE", "wrong");
     cluster.start_all();
     cluster.client().put("wrong", "right").await.expect("written");
-    for (place, value) in [(0, "right"), (1, "otherwise")] {
-        let saved = cluster.directory().join(format!("{place}.snap"));
-        let asked = cluster.nodes[place].client.to_string();
-        done(&["--endpoints", &asked, "--timeout", "60s", "snapshot", "save", text(&saved)]);
+    for (index, value) in [(0, "right"), (1, "otherwise")] {
+        let saved = cluster.directory().join(format!("{index}.snap"));
+        let endpoint = cluster.nodes[index].client.to_string();
+        run_ok(&["--endpoints", &endpoint, "--timeout", "60s", "snapshot", "save", text(&saved)]);
         let saved = fs::read(&saved).expect("saved");
         assert!(saved.windows(value.len()).any(|bytes| bytes == value.as_bytes()), "{value}");
     }
 }
 
-async fn make_leader(cluster: &Cluster, place: usize) {
+async fn make_leader(cluster: &Cluster, index: usize) {
     let client = cluster.client();
     eventually("the node leads", async || {
-        if cluster.leader().await == place {
+        if cluster.leader().await == index {
             return Some(());
         }
-        let to = Some(cluster.nodes[place].name.clone());
-        // Refused while the node lacks something; then it is asked again.
+        let to = Some(cluster.nodes[index].name.clone());
+        // The transfer is rejected while the node lags. The next round retries it.
         let _ = client.cluster().move_leader(to).await;
         None
     })
@@ -246,11 +247,11 @@ async fn damaged_while_running() -> (Cluster, usize) {
     let client = cluster.client();
     client.put("looked-for", VALUE).await.expect("written");
     fill(&client, "others").await;
-    let place = (cluster.leader().await + 1) % 3;
-    // Out of the memory of the running node: from now on it reads the file.
-    cluster.nodes[place].restart();
+    let index = (cluster.leader().await + 1) % 3;
+    // The restart clears the node's memory, so that it reads the value from the file.
+    cluster.nodes[index].restart();
     cluster.wait_converged().await;
-    let path = state_file(&cluster.nodes[place].data_dir);
+    let path = state_file(&cluster.nodes[index].data_dir);
     let offsets = eventually("the value is in the file", async || {
         let bytes = fs::read(&path).expect("the state is there");
         let found = bytes.windows(VALUE.len()).enumerate();
@@ -263,15 +264,15 @@ async fn damaged_while_running() -> (Cluster, usize) {
     for offset in offsets {
         file.write_all_at(b"A", offset as u64).expect("writable");
     }
-    (cluster, place)
+    (cluster, index)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_that_a_defragmentation_finds_is_repaired() {
-    let (cluster, place) = damaged_while_running().await;
-    cluster.client_of(place).cluster().defragment().await.expect_err("the state is damaged");
-    has_healed(&cluster, place).await;
-    assert_eq!(contents_of(&cluster, place).await, contents_of(&cluster, (place + 1) % 3).await);
+    let (cluster, index) = damaged_while_running().await;
+    cluster.client_of(index).cluster().defragment().await.expect_err("the state is damaged");
+    wait_repaired(&cluster, index).await;
+    assert_eq!(contents_of(&cluster, index).await, contents_of(&cluster, (index + 1) % 3).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -286,7 +287,7 @@ async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
     let old = fs::read(&path).expect("the state is there");
     cluster.nodes[2].restart();
     let purged = "chainfire_raft_purged_log_index";
-    let before = cluster.status_of(2).await.expect("it answers").applied_index;
+    let before = cluster.status_of(2).await.expect("the node responds").applied_index;
     eventually("the log is purged", async || {
         cluster.client().put("key", vec![7; 100_000]).await.expect("written");
         (crate::cluster::join::metric(&cluster.nodes[2], purged) > before as f64).then_some(())
@@ -301,27 +302,27 @@ async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_damaged_under_a_running_node_gives_no_wrong_value_and_heals() {
-    let (mut cluster, place) = damaged_while_running().await;
-    let client = cluster.client_of(place);
+async fn a_page_corrupted_under_a_running_node_returns_no_wrong_value_and_is_repaired() {
+    let (mut cluster, index) = damaged_while_running().await;
+    let client = cluster.client_of(index);
     eventually("the value is read through the node", async || {
         match client.get("looked-for").await {
             Ok(read) => {
-                assert_eq!(read.expect("it is there").value, VALUE);
+                assert_eq!(read.expect("it exists").value, VALUE);
                 Some(())
             }
             Err(_) => None,
         }
     })
     .await;
-    has_healed(&cluster, place).await;
-    is_whole(&mut cluster, place).await;
+    wait_repaired(&cluster, index).await;
+    check_healthy(&mut cluster, index).await;
 }
 
-/// What the node's HTTP listener says, once it does.
+/// Waits until the node's HTTP listener is up, and returns its response to a GET.
 async fn http(node: &Node, path: &str) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    eventually("the node answers over HTTP", async || {
+    eventually("the node responds over HTTP", async || {
         let mut stream = tokio::net::TcpStream::connect(node.http).await.ok()?;
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", node.http);

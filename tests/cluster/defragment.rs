@@ -1,13 +1,13 @@
-//! Free room goes back to the disks of a cluster that is at work.
+//! Defragmentation reclaims disk space while the cluster is under load.
 
 use chainfire::types::KeyRange;
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::done;
+use crate::cluster::backup::run_ok;
 use crate::cluster::harness::{Cluster, Load, dump, put_concurrently};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_gives_room_back_while_it_serves() {
+async fn every_node_reclaims_disk_space_while_it_serves() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
     put_concurrently(
@@ -20,8 +20,8 @@ async fn every_node_gives_room_back_while_it_serves() {
     client.compact(last).await.expect("compacted");
     let sizes = async || {
         let mut sizes = Vec::new();
-        for place in 0..3 {
-            sizes.push(cluster.status_of(place).await?.space.used_bytes);
+        for index in 0..3 {
+            sizes.push(cluster.status_of(index).await?.space.used_bytes);
         }
         Some(sizes)
     };
@@ -32,7 +32,7 @@ async fn every_node_gives_room_back_while_it_serves() {
 
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(50).await;
-    let printed = done(&["--endpoints", &cluster.endpoints(), "-o", "json", "defragment"]);
+    let printed = run_ok(&["--endpoints", &cluster.endpoints(), "-o", "json", "defragment"]);
     load.wait_for_more(50).await;
     let written = load.finish().await;
     written.check(&client, "load").await;

@@ -7,9 +7,9 @@ use chainfire::types::{KeyRange, Permission, PermissionKind, Revision};
 use chainfire::wait::WAIT_MAX;
 
 use super::TRANSACTIONS;
-use crate::cluster::backup::{done, refused, text};
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, chainfire, dump, free_address};
-use crate::cluster::trouble::grpc::Etcd;
+use crate::cluster::stream_faults::grpc::Etcd;
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
 /// The member ID of an etcd that was started without cluster flags.
@@ -20,8 +20,8 @@ fn import(to: &Cluster, file: &str, flags: &[&str]) -> (i32, String) {
     let endpoints = to.endpoints();
     let arguments = ["--endpoints", &endpoints, "import", "--from-etcd-snapshot", file];
     let output = chainfire(&[&arguments, flags].concat());
-    let both = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-    (output.status.code().expect("it exits"), both)
+    let both = String::from_utf8([output.stdout, output.stderr].concat()).expect("valid UTF-8");
+    (output.status.code().expect("the process exits"), both)
 }
 
 #[track_caller]
@@ -34,7 +34,8 @@ async fn revisions(client: &Client, key: &'static str) -> [u64; 3] {
     [pair.create_revision, pair.mod_revision, pair.version]
 }
 
-/// Leaves what an import of `TRANSACTIONS` leaves that is killed within its first transaction.
+/// Creates the state that an import of `TRANSACTIONS` leaves when it is killed in its first
+/// transaction.
 async fn interrupt(client: &Client) {
     let (key, value) = ("k000".into(), "v000".into());
     let first = KeyChange { key, value, mod_revision: 3, create_revision: 3, version: 1, lease: 0 };
@@ -48,7 +49,7 @@ async fn interrupt(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_resumes_within_a_transaction_and_only_from_its_own_source() {
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     interrupt(&to.client()).await;
     expect(import(&to, SNAPSHOT, &[]), 1, &["cannot be finished", "--abandon"]);
     expect(import(&to, TRANSACTIONS, &[]), 0, &["imported 399 keys", "compared 400 keys"]);
@@ -57,7 +58,7 @@ async fn an_import_resumes_within_a_transaction_and_only_from_its_own_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_another_etcd_with_the_same_member_id_are_deleted_only_on_request() {
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     let key = "other".into();
     let other =
         KeyChange { key, mod_revision: 2, create_revision: 2, version: 1, ..KeyChange::default() };
@@ -74,7 +75,7 @@ async fn the_keys_of_another_etcd_with_the_same_member_id_are_deleted_only_on_re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revisions_are_kept_through_a_restart_and_a_join() {
-    let mut to = Cluster::of_one();
+    let mut to = Cluster::single_node();
     expect(import(&to, SNAPSHOT, &["--dry-run"]), 0, &["would import 303 keys with their"]);
     assert_eq!(dump(&to.client()).await.expect("the cluster serves"), []);
     expect(import(&to, SNAPSHOT, &[]), 0, &["imported 303 keys", "no difference"]);
@@ -87,13 +88,13 @@ async fn revisions_are_kept_through_a_restart_and_a_join() {
     assert_eq!(revisions(&client, "changed").await, [302, 303, 2]);
     assert_eq!(client.put("changed", "").await.expect("the cluster serves").revision, 308);
     assert_eq!(revisions(&client, "changed").await, [302, 308, 3]);
-    let old = client.get("changed").revision(306).await.expect_err("it was not brought");
+    let old = client.get("changed").revision(306).await.expect_err("the history was not imported");
     assert!(old.to_string().contains("compacted"), "{old}");
     assert_eq!(client.access().roles().await.expect("the cluster serves"), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
+async fn an_interrupted_import_blocks_clients_until_it_is_abandoned() {
     let mut to = Cluster::new(1);
     to.nodes[0].etcd = Some(free_address());
     to.start_all();
@@ -108,23 +109,23 @@ async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
     let request = RangeRequest { key: "k000".into(), ..RangeRequest::default() };
     let etcd = Etcd::connect(&to.nodes[0]).await;
     let read = etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await;
-    assert!(read.expect_err("half a store").message().contains("import from etcd"));
+    assert!(read.expect_err("the import is incomplete").message().contains("import from etcd"));
     expect(import(&to, TRANSACTIONS, &["--prefix", "k"]), 1, &["in progress", "0 keys were"]);
 
-    done(&["--endpoints", &endpoints, "import", "--abandon"]);
+    run_ok(&["--endpoints", &endpoints, "import", "--abandon"]);
     assert_eq!(dump(&to.client()).await.expect("the cluster serves"), []);
-    done(&["--endpoints", &endpoints, "put", "k", "v"]);
+    run_ok(&["--endpoints", &endpoints, "put", "k", "v"]);
     assert!(refused(&["--endpoints", &endpoints, "import", "--abandon"]).contains("no import"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_in_use_keeps_its_keys_and_is_told_what_is_lost() {
-    let to = Cluster::of_one();
+async fn an_import_into_a_store_in_use_keeps_its_keys_and_reports_that_it_is_not_exact() {
+    let to = Cluster::single_node();
     let client = to.client();
     client.put("mine", "1").await.expect("the cluster serves");
-    let told =
+    let messages =
         ["not exact: this store has keys of its own", "imported 303 keys", "\"mine\", were kept"];
-    expect(import(&to, SNAPSHOT, &[]), 0, &told);
+    expect(import(&to, SNAPSHOT, &[]), 0, &messages);
     assert_eq!(revisions(&client, "mine").await, [2, 2, 1]);
     expect(import(&to, SNAPSHOT, &["--prune"]), 0, &["\"mine\", were deleted"]);
     assert_eq!(dump(&client).await.expect("the cluster serves").len(), 303);
@@ -132,7 +133,7 @@ async fn a_store_in_use_keeps_its_keys_and_is_told_what_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restricted_user_learns_beforehand_which_keys_it_may_not_write() {
-    let to = Cluster::of_one();
+    let to = Cluster::single_node();
     let (client, file) = (to.client(), to.directory().join("ann.toml"));
     let access = client.access();
     access.add_role("k").await.expect("the cluster serves");
@@ -140,7 +141,7 @@ async fn a_restricted_user_learns_beforehand_which_keys_it_may_not_write() {
     access.grant_permission("k", permission).await.expect("the cluster serves");
     access.add_user("ann").await.expect("the cluster serves");
     access.grant_role("ann", "k").await.expect("the cluster serves");
-    done(&["--endpoints", &to.endpoints(), "key", "create", "ann", "--out", text(&file)]);
+    run_ok(&["--endpoints", &to.endpoints(), "key", "create", "ann", "--out", text(&file)]);
     let ann = ["--credentials", text(&file)];
     expect(import(&to, SNAPSHOT, &ann), 1, &["key \"large\"", "listed above: 3"]);
     assert_eq!(dump(&client).await.expect("the cluster serves"), []);

@@ -1,4 +1,5 @@
-//! Writes that come together share a call and an entry of the log, and reads a call. Nothing else.
+//! Batching: concurrent writes share a call and a log entry, and concurrent reads share a call.
+//! Each request keeps its own outcome.
 
 use std::sync::Arc;
 
@@ -17,10 +18,10 @@ use crate::cluster::harness::{Cluster, root_credentials};
 use crate::cluster::join::metric;
 
 const WRITES: u64 = 400;
-/// More values than one response has room for.
+/// More values than fit in one response.
 const LARGE_VALUES: usize = 12;
 const LARGE_BYTES: usize = 1 << 20;
-/// Nobody was granted it.
+/// The ID of a lease that was never granted.
 const NO_LEASE: i64 = 404;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,7 +31,10 @@ async fn each_write_of_an_entry_has_its_own_outcome() {
     client.put("first", "write").await.expect("the cluster serves");
     let entries = async || {
         let nodes = client.cluster().status_of_each().await.into_iter();
-        nodes.map(|(_, node)| node.expect("it serves").applied_index).max().expect("three nodes")
+        nodes
+            .map(|(_, node)| node.expect("the node serves").applied_index)
+            .max()
+            .expect("three nodes")
     };
     let before = entries().await;
     let outcomes = join_all((0..WRITES).map(async |number| {
@@ -55,18 +59,18 @@ async fn each_write_of_an_entry_has_its_own_outcome() {
             }
         }
     }
-    let taken = entries().await - before;
-    assert!(taken < WRITES / 2, "{WRITES} writes took {taken} entries");
+    let used = entries().await - before;
+    assert!(used < WRITES / 2, "{WRITES} writes took {used} entries");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;
-    let place = (leader + 1) % 3;
-    let client = cluster.client_of(place);
+    let index = (leader + 1) % 3;
+    let client = cluster.client_of(index);
     eventually("the newest command format", async || {
-        let status = cluster.status_of(place).await?;
+        let status = cluster.status_of(index).await?;
         (status.written_format == status.reads_format).then_some(())
     })
     .await;
@@ -79,7 +83,7 @@ async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
             return assert_eq!(refused, OperationError::LeaseNotFound { lease: NO_LEASE }.into());
         }
         let revision = put.await.expect("acknowledged").revision;
-        let pair = client.get(key.clone()).await.expect("served").expect("it was put");
+        let pair = client.get(key.clone()).await.expect("served").expect("the key exists");
         assert_eq!((pair.value, pair.mod_revision, pair.version), (value.into(), revision, 1));
         assert_eq!(client.delete(key).await.expect("acknowledged").deleted, 1);
     }))
@@ -90,7 +94,7 @@ async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_values_that_are_read_together_all_arrive() {
+async fn large_values_in_a_batch_of_reads_all_arrive() {
     let cluster = Cluster::start(1);
     let client = cluster.client();
     for number in 0..LARGE_VALUES {
@@ -106,11 +110,11 @@ async fn large_values_that_are_read_together_all_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_call_brings_what_others_would_have_to_wait_for() {
-    let cluster = Cluster::of_one();
+async fn a_batch_that_is_empty_too_long_or_has_an_expensive_request_is_rejected() {
+    let cluster = Cluster::single_node();
     let credentials = Some(Arc::new(root_credentials().signer(CLIENT_SERVICE)));
     let options = ConnectOptions { credentials, ..ConnectOptions::default() };
-    let store = connect_store(&cluster.endpoints(), &options).await.expect("let in").client;
+    let store = connect_store(&cluster.endpoints(), &options).await.expect("authenticated").client;
     let put = |prev_kv| {
         let (client, sequence) = (ClientId(7), if prev_kv { 2 } else { 1 });
         let request_id =
@@ -119,23 +123,26 @@ async fn no_call_brings_what_others_would_have_to_wait_for() {
         WriteRequest { request_id, operation: Operation::Put(put) }
     };
     let many = SHARING_MAX + 1;
-    for (writes, is_taken) in [
+    for (writes, is_accepted) in [
         (vec![put(false)], true),
         (vec![put(false), put(true)], false),
         (vec![put(false); many], false),
         (Vec::new(), false),
     ] {
-        let answer = store.writes(call_context(WAIT_MAX), writes).await.expect("an answer");
-        assert_eq!(answer.is_ok(), is_taken, "{answer:?}");
-        assert!(is_taken || matches!(answer, Err(RequestError::Invalid { .. })), "{answer:?}");
+        let response = store.writes(call_context(WAIT_MAX), writes).await.expect("a response");
+        assert_eq!(response.is_ok(), is_accepted, "{response:?}");
+        assert!(
+            is_accepted || matches!(response, Err(RequestError::Invalid { .. })),
+            "{response:?}"
+        );
     }
     let single = RangeRequest::new(KeyRange::single("k"));
-    for (reads, is_taken) in [
+    for (reads, is_accepted) in [
         (vec![single.clone()], true),
         (vec![single.clone(), RangeRequest::new(KeyRange::all())], false),
         (vec![single; many], false),
     ] {
-        let answer = store.ranges(call_context(WAIT_MAX), reads).await.expect("an answer");
-        assert_eq!(answer.is_ok(), is_taken, "{answer:?}");
+        let response = store.ranges(call_context(WAIT_MAX), reads).await.expect("a response");
+        assert_eq!(response.is_ok(), is_accepted, "{response:?}");
     }
 }

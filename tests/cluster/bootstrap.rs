@@ -1,11 +1,11 @@
-//! Who founds a cluster, and who never does: a node that was wiped, one that was joined, one that
-//! was told nothing.
+//! Bootstrapping a cluster, and the nodes that must not bootstrap one: a wiped node, a node that
+//! joined, and a node without membership flags.
 
 use std::fs;
 
 use chainfire::wait::eventually;
 
-use crate::cluster::backup::{done, text};
+use crate::cluster::backup::{run_ok, text};
 use crate::cluster::harness::{Cluster, Node, chainfire};
 
 /// Waits until the node's log has a line with all of these words.
@@ -15,21 +15,21 @@ async fn wait_logged(node: &Node, words: &[&str]) {
         let line = log.lines().find(|line| words.iter().all(|word| line.contains(word)));
         line.map(drop)
     };
-    eventually(&format!("{} says {words:?}", node.name), logged).await;
+    eventually(&format!("{} logs {words:?}", node.name), logged).await;
 }
 
-/// The last line of a node's log: why it ended.
+/// Returns the last line of a node's log, which gives the reason for its exit.
 fn last_line(node: &Node) -> String {
     node.log().lines().last().expect("a reason").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn founders_wait_for_the_last_one_and_say_for_whom() {
+async fn initial_members_wait_for_the_last_one_and_log_its_name() {
     let mut cluster = Cluster::new(3);
     cluster.nodes[0].start();
     cluster.nodes[1].start();
-    for place in [0, 1] {
-        let node = &cluster.nodes[place];
+    for index in [0, 1] {
+        let node = &cluster.nodes[index];
         wait_logged(node, &["WARN", "every initial member to respond", "n3"]).await;
         assert_eq!(
             crate::cluster::http::get(node.http, "/livez").lines().next(),
@@ -40,74 +40,74 @@ async fn founders_wait_for_the_last_one_and_say_for_whom() {
     for node in &cluster.nodes {
         node.wait_ready();
     }
-    cluster.client().put("key", "value").await.expect("founded");
-    // From now on two are enough.
+    cluster.client().put("key", "value").await.expect("the cluster is bootstrapped");
+    // After the bootstrap, two members are enough.
     for node in &mut cluster.nodes {
         node.kill();
     }
-    for place in [1, 2] {
-        cluster.nodes[place].start();
+    for index in [1, 2] {
+        cluster.nodes[index].start();
     }
     cluster.nodes[1].wait_ready();
     cluster.nodes[2].wait_ready();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_founders_found_nothing_beside_one_that_holds_data() {
+async fn wiped_initial_members_do_not_bootstrap_while_another_has_data() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("put");
     cluster.wait_converged().await;
     for node in &mut cluster.nodes {
         node.kill();
     }
-    for place in [1, 2] {
-        fs::remove_dir_all(&cluster.nodes[place].data_dir).expect("removed");
-        cluster.nodes[place].start();
+    for index in [1, 2] {
+        fs::remove_dir_all(&cluster.nodes[index].data_dir).expect("removed");
+        cluster.nodes[index].start();
     }
-    for place in [1, 2] {
-        wait_logged(&cluster.nodes[place], &["WARN", "every initial member to respond", "n1"])
+    for index in [1, 2] {
+        wait_logged(&cluster.nodes[index], &["WARN", "every initial member to respond", "n1"])
             .await;
     }
     cluster.nodes[0].start();
-    for place in [1, 2] {
-        assert_eq!(cluster.nodes[place].wait_exit().code(), Some(14));
-        let line = last_line(&cluster.nodes[place]);
+    for index in [1, 2] {
+        assert_eq!(cluster.nodes[index].wait_exit().code(), Some(14));
+        let line = last_line(&cluster.nodes[index]);
         assert!(line.contains("known with another data directory"), "{line}");
-        assert!(line.contains("--join"), "it says what to do: {line}");
+        assert!(line.contains("--join"), "the error must give advice: {line}");
     }
     cluster.nodes[0].kill();
     let file = cluster.directory().join("held.snap");
     let (file, held) = (text(&file), text(&cluster.nodes[0].data_dir));
-    let saved = done(&["-o", "json", "snapshot", "save", file, "--from-data-dir", held]);
+    let saved = run_ok(&["-o", "json", "snapshot", "save", file, "--from-data-dir", held]);
     let saved: serde_json::Value = serde_json::from_str(&saved).expect("JSON");
-    assert_eq!(saved["keys"], 1, "what there was is there");
+    assert_eq!(saved["keys"], 1, "the data is intact");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_a_given_key_and_an_empty_directory_founds_nothing_unasked() {
-    let mut cluster = Cluster::of_one();
-    let place = cluster.join("n2");
-    // It has lost its disk, and is started the way it was restarted for years.
-    cluster.nodes[place].kill();
-    fs::remove_dir_all(&cluster.nodes[place].data_dir).expect("removed");
-    cluster.nodes[place].clear_join();
-    cluster.nodes[place].start();
-    assert_eq!(cluster.nodes[place].wait_exit().code(), Some(2));
-    let line = last_line(&cluster.nodes[place]);
+async fn a_node_with_a_cluster_key_and_an_empty_directory_does_not_bootstrap_implicitly() {
+    let mut cluster = Cluster::single_node();
+    let index = cluster.join("n2");
+    // The node has lost its disk, and is restarted as usual, without `--join`.
+    cluster.nodes[index].kill();
+    fs::remove_dir_all(&cluster.nodes[index].data_dir).expect("removed");
+    cluster.nodes[index].clear_join();
+    cluster.nodes[index].start();
+    assert_eq!(cluster.nodes[index].wait_exit().code(), Some(2));
+    let line = last_line(&cluster.nodes[index]);
     assert!(line.contains("--join MEMBER") && line.contains("--initial-cluster n2="), "{line}");
-    assert!(!cluster.nodes[place].data_dir.exists(), "nothing was made");
+    assert!(!cluster.nodes[index].data_dir.exists(), "no data directory was created");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_alone_and_an_address_of_nobody_are_refused_by_name() {
+async fn a_learner_without_join_and_an_unspecified_advertised_address_are_rejected() {
     let cluster = Cluster::new(1);
     let cases = [
         ("learner = true", "--learner requires --join"),
         ("advertise_client = \"0.0.0.0:4601\"", "advertise_client is 0.0.0.0:4601"),
         ("advertise_peer = \"[::]:4602\"", "advertise_peer is [::]:4602"),
     ];
-    for (place, (text, reason)) in cases.into_iter().enumerate() {
-        let mut node = Node::new(&format!("n{place}"), cluster.directory());
+    for (index, (text, reason)) in cases.into_iter().enumerate() {
+        let mut node = Node::new(&format!("n{index}"), cluster.directory());
         node.set_config(&format!("{text}\n"));
         node.start();
         assert_eq!(node.wait_exit().code(), Some(2), "{text}");
@@ -116,7 +116,7 @@ async fn a_learner_alone_and_an_address_of_nobody_are_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_node_with_its_own_fresh_keys_founds_alone() {
+async fn a_single_node_with_generated_keys_bootstraps_alone() {
     let cluster = Cluster::new(1);
     let mut node = Node::new("alone", cluster.directory());
     node.set_own_keys();
@@ -125,19 +125,22 @@ async fn a_single_node_with_its_own_fresh_keys_founds_alone() {
     assert!(node.data_dir.join("cluster-key.toml").exists());
 }
 
-/// A link to `key` at the node, and the status line of what it is answered with.
+/// Requests `key` from the node with a presigned URL, and returns the status line.
 fn status_over_http(node: &Node, key: &str) -> String {
     let endpoint = node.http.to_string();
-    let link = done(&["presign", key, "--http-endpoint", &endpoint]);
+    let link = run_ok(&["presign", key, "--http-endpoint", &endpoint]);
     crate::cluster::http::follow(&link).lines().next().unwrap_or_default().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_asks_before_there_is_a_user_is_told_to_come_again_and_is_not_audited() {
+async fn a_request_before_the_first_user_exists_gets_not_ready_and_is_not_audited() {
     let mut cluster = Cluster::new(2);
     cluster.nodes[0].start();
     let node = &cluster.nodes[0];
-    eventually("it listens", async || std::net::TcpStream::connect(node.http).ok().map(drop)).await;
+    eventually("the node is listening", async || {
+        std::net::TcpStream::connect(node.http).ok().map(drop)
+    })
+    .await;
     let client = node.client.to_string();
     let put = chainfire(&["--endpoints", &client, "--timeout", "1s", "put", "key", "value"]);
     let error = String::from_utf8_lossy(&put.stderr).into_owned();
@@ -160,18 +163,22 @@ async fn whoever_asks_before_there_is_a_user_is_told_to_come_again_and_is_not_au
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_signed_requests_after_ready_are_served_over_rpc_and_over_http() {
     for _ in 0..4 {
-        let cluster = Cluster::of_one();
+        let cluster = Cluster::single_node();
         let node = &cluster.nodes[0];
-        assert_eq!(status_over_http(node, "key"), "HTTP/1.1 404 Not Found", "let in, not there");
+        assert_eq!(
+            status_over_http(node, "key"),
+            "HTTP/1.1 404 Not Found",
+            "authenticated, but the key does not exist"
+        );
         let ready = crate::cluster::http::get(node.http, "/readyz");
         assert!(ready.starts_with("HTTP/1.1 200"), "{ready}");
-        // Without a retry: the handshake alone tells.
+        // The client could hide a failure by retrying, so check that no handshake was rejected.
         let client = node.client.to_string();
-        done(&["--endpoints", &client, "put", "key", "value"]);
+        run_ok(&["--endpoints", &client, "put", "key", "value"]);
         let scrape = crate::cluster::http::get(node.http, "/metrics");
         let refused = "chainfire_refused_connections_total{listener=\"client\"";
         let mut counters = scrape.lines().filter(|line| line.starts_with(refused));
-        assert!(counters.all(|line| line.ends_with(" 0")), "nobody was turned away");
+        assert!(counters.all(|line| line.ends_with(" 0")), "no connection was rejected");
         assert_eq!(status_over_http(node, "key"), "HTTP/1.1 200 OK");
     }
 }

@@ -17,8 +17,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::grpc::{Etcd, end, next};
-use super::{Fault, LONG, Scene};
-use crate::cluster::harness::{Cluster, Link, free_address, last_for};
+use super::{Fault, FaultFixture, LONG};
+use crate::cluster::harness::{Cluster, Link, free_address, sleep_for};
 use crate::cluster::http::get;
 
 const NO_LEADER: &str = "etcdserver: no leader";
@@ -64,7 +64,8 @@ impl Streams {
         streams
     }
 
-    /// Waits until all have heard of trouble, and returns the texts with which they end.
+    /// Waits until every stream has reported the fault, and returns the error messages of the three
+    /// that end.
     async fn ends(&mut self) -> [String; 3] {
         let Self { watch, keep_alive, observe, health } = self;
         let texts = [end(keep_alive).await, end(observe).await, end(watch).await];
@@ -74,48 +75,48 @@ impl Streams {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_require_a_leader_end_on_a_member_that_is_cut_off() {
-    let scene = Scene::start().await;
-    let etcd = Etcd::connect(&scene.cluster.nodes[scene.victim]).await;
+async fn streams_that_require_a_leader_end_on_a_partitioned_member() {
+    let fixture = FaultFixture::start().await;
+    let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.victim]).await;
     let requiring = etcd.with("hasleader", "true");
-    let mut streams = Streams::open(&requiring, &scene.cluster.client_of(scene.leader)).await;
+    let mut streams = Streams::open(&requiring, &fixture.cluster.client_of(fixture.leader)).await;
     let mut patient = watch(&etcd).await;
-    let mut of_go = watch(&etcd.with("client-api-version", "3.5")).await;
-    scene.inflict(Fault::CutOff).await;
+    let mut go_client = watch(&etcd.with("client-api-version", "3.5")).await;
+    fixture.inject(Fault::Partitioned).await;
 
     assert_eq!(streams.ends().await, [NO_LEADER; 3]);
     assert_eq!(end(&mut keep_alive(&requiring, 1).await).await, NO_LEADER);
-    assert_ne!(end(&mut of_go).await, NO_LEADER, "clientv3 would not resume it");
-    scene.proxies[scene.victim].set(Link::Open);
+    assert_ne!(end(&mut go_client).await, NO_LEADER, "clientv3 would not resume it");
+    fixture.proxies[fixture.victim].set(Link::Open);
     assert_eq!(next(&mut patient).await.events.len(), 1);
     assert_eq!(next(&mut streams.health).await.status(), ServingStatus::Serving);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_end_and_checks_fail_on_a_member_that_applies_nothing() {
-    let scene = Scene::start().await;
-    let node = &scene.cluster.nodes[scene.victim];
+    let fixture = FaultFixture::start().await;
+    let node = &fixture.cluster.nodes[fixture.victim];
     let etcd = Etcd::connect(node).await;
     let requiring = etcd.with("hasleader", "true");
-    let mut streams = Streams::open(&requiring, &scene.cluster.client_of(scene.leader)).await;
+    let mut streams = Streams::open(&requiring, &fixture.cluster.client_of(fixture.leader)).await;
     let mut plain = watch(&etcd).await;
-    scene.inflict(Fault::Stalled).await;
+    fixture.inject(Fault::Stalled).await;
 
     for text in streams.ends().await.into_iter().chain([end(&mut plain).await]) {
         assert!(text.contains("use another node"), "{text}");
     }
     let probe = get(node.etcd.expect("a listener"), "/health");
     assert!(probe.contains("\"health\":\"false\""), "{probe}");
-    scene.holds[scene.victim].release("state.apply");
+    fixture.holds[fixture.victim].release("state.apply");
     assert_eq!(next(&mut streams.health).await.status(), ServingStatus::Serving);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_waiter_that_is_sent_to_another_member_keeps_its_place() {
-    let scene = Scene::start().await;
+async fn a_lock_waiter_that_is_redirected_keeps_its_position() {
+    let fixture = FaultFixture::start().await;
     let (client, node) =
-        (scene.cluster.client_of(scene.leader), &scene.cluster.nodes[scene.victim]);
-    let held = client.lock("lock").ttl(LONG).await.expect("it is free");
+        (fixture.cluster.client_of(fixture.leader), &fixture.cluster.nodes[fixture.victim]);
+    let held = client.lock("lock").ttl(LONG).await.expect("the lock is free");
     let lease = client.leases().grant(LONG).await.expect("granted").id;
     let lock = async move |etcd: Etcd| {
         let request = LockRequest { name: "lock".into(), lease };
@@ -123,25 +124,27 @@ async fn a_lock_waiter_that_is_sent_to_another_member_keeps_its_place() {
     };
     let etcd = Etcd::connect(node).await;
     let waiter = tokio::spawn(async move { lock(etcd).await });
-    scene.wait_watched(1.0).await;
-    scene.inflict(Fault::Stalled).await;
+    fixture.wait_watched(1.0).await;
+    fixture.inject(Fault::Stalled).await;
     let interrupted = waiter.await.expect("no panic");
-    assert_eq!(interrupted.expect_err("it is held").code(), Code::Unavailable);
+    assert_eq!(interrupted.expect_err("the lock is held").code(), Code::Unavailable);
 
-    let before = client.get("missed").await.expect("read").expect("it was put").mod_revision;
-    held.release().await.expect("a majority is there");
-    let elsewhere = Etcd::connect(&scene.cluster.nodes[scene.leader]).await;
-    let key = lock(elsewhere).await.expect("it is free").key;
-    assert!(client.get(key).await.expect("read").expect("it holds").create_revision < before);
+    let before = client.get("missed").await.expect("read").expect("the key exists").mod_revision;
+    held.release().await.expect("a quorum is available");
+    let elsewhere = Etcd::connect(&fixture.cluster.nodes[fixture.leader]).await;
+    let key = lock(elsewhere).await.expect("the lock is free").key;
+    assert!(
+        client.get(key).await.expect("read").expect("the lock key exists").create_revision < before
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_or_campaign_that_cannot_write_its_key_is_sent_to_another_member() {
-    let mut scene = Scene::start().await;
-    let lease = scene.cluster.client().leases().grant(LONG).await.expect("granted").id;
-    let etcd = Etcd::connect(&scene.cluster.nodes[scene.leader]).await;
+async fn a_lock_or_campaign_that_cannot_write_its_key_is_redirected() {
+    let mut fixture = FaultFixture::start().await;
+    let lease = fixture.cluster.client().leases().grant(LONG).await.expect("granted").id;
+    let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.leader]).await;
     for follower in [1, 2] {
-        scene.cluster.nodes[(scene.leader + follower) % 3].kill();
+        fixture.cluster.nodes[(fixture.leader + follower) % 3].kill();
     }
     let request = LockRequest { name: "lock".into(), lease };
     let campaign = CampaignRequest { name: "election".into(), lease, value: "me".into() };
@@ -159,7 +162,7 @@ async fn a_lock_or_campaign_that_cannot_write_its_key_is_sent_to_another_member(
 async fn a_node_that_stops_ends_every_stream_and_waits_for_none() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].etcd = Some(free_address());
-    // Longer than a test waits.
+    // This timeout is longer than any wait in a test.
     cluster.nodes[0].set_config("[limits]\nshutdown_timeout_ms = 300000\n");
     cluster.start_all();
     let etcd = Etcd::connect(&cluster.nodes[0]).await;
@@ -171,26 +174,27 @@ async fn a_node_that_stops_ends_every_stream_and_waits_for_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_health_watch_that_is_opened_without_a_quorum_reports_its_return() {
-    let mut scene = Scene::start().await;
-    let etcd = Etcd::connect(&scene.cluster.nodes[0]).await;
-    scene.cluster.nodes[1].kill();
-    scene.cluster.nodes[2].kill();
-    let leaderless = async || scene.cluster.status_of(0).await.filter(|it| it.leader_id.is_none());
-    eventually("the leader is missed", leaderless).await;
+    let mut fixture = FaultFixture::start().await;
+    let etcd = Etcd::connect(&fixture.cluster.nodes[0]).await;
+    fixture.cluster.nodes[1].kill();
+    fixture.cluster.nodes[2].kill();
+    let leaderless =
+        async || fixture.cluster.status_of(0).await.filter(|it| it.leader_id.is_none());
+    eventually("the node has no leader", leaderless).await;
     let mut statuses = health(&etcd).await;
     assert_eq!(next(&mut statuses).await.status(), ServingStatus::NotServing);
-    scene.cluster.nodes[1].restart();
+    fixture.cluster.nodes[1].restart();
     assert_eq!(next(&mut statuses).await.status(), ServingStatus::Serving);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quiet_cluster_disturbs_no_stream() {
-    let scene = Scene::start().await;
-    let client = scene.cluster.client_of(scene.leader);
-    let etcd = Etcd::connect(&scene.cluster.nodes[scene.victim]).await;
+async fn an_idle_cluster_interrupts_no_stream() {
+    let fixture = FaultFixture::start().await;
+    let client = fixture.cluster.client_of(fixture.leader);
+    let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.victim]).await;
     let mut watch = watch(&etcd.with("hasleader", "true")).await;
-    // Twice as long as trouble takes to be noticed.
-    last_for(Duration::from_secs(6)).await;
+    // This is twice as long as it takes to detect a fault.
+    sleep_for(Duration::from_secs(6)).await;
     client.put("missed", "1").await.expect("put");
     assert_eq!(next(&mut watch).await.events.len(), 1);
 }

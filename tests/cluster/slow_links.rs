@@ -1,4 +1,4 @@
-//! Members that are far from each other, and links that fall silent.
+//! High latency between members, and links or leaders that fail silently.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use tokio::net::TcpStream;
 
 use crate::cluster::harness::{Cluster, Link, Load, Proxy};
 
-/// Half of the longest round trip that is promised with the default timings.
-const FAR: Duration = Duration::from_millis(125);
+/// Half of the longest round-trip time that the default timeouts support.
+const ONE_WAY_LATENCY: Duration = Duration::from_millis(125);
 
-/// Three nodes that reach each other through proxies only.
+/// Starts three nodes that reach each other only through proxies.
 pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
     let mut cluster = Cluster::new(3);
     let mut proxies = Vec::new();
     for node in &cluster.nodes {
-        let proxy = Proxy::before(node.peer).await;
+        let proxy = Proxy::in_front_of(node.peer).await;
         proxy.set(link);
         proxies.push(proxy);
     }
@@ -34,47 +34,48 @@ pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn over_a_round_trip_of_250_ms_writes_and_reads_go_on_under_one_leader() {
-    let (cluster, _proxies) = behind_proxies(Link::Far(FAR)).await;
+async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip() {
+    let (cluster, _proxies) = behind_proxies(Link::Delayed(ONE_WAY_LATENCY)).await;
     let leader = cluster.leader().await;
     let client = cluster.client();
-    client.put("first", "1").await.expect("a majority is there");
-    let before = cluster.status_of(leader).await.expect("the leader answers");
+    client.put("first", "1").await.expect("a quorum is available");
+    let before = cluster.status_of(leader).await.expect("the leader responds");
     for number in 0..10 {
         let key = format!("far{number}");
-        client.put(key.clone(), "1").await.expect("a majority is there");
-        let read = cluster.client_of((leader + 1) % 3).get(key).await.expect("it is there");
-        assert_eq!(read.expect("it was put").value, "1");
+        client.put(key.clone(), "1").await.expect("a quorum is available");
+        let read = cluster.client_of((leader + 1) % 3).get(key).await.expect("it exists");
+        assert_eq!(read.expect("the key exists").value, "1");
     }
-    let after = cluster.status_of(leader).await.expect("the leader answers");
-    assert_eq!(after.term, before.term, "an election for nothing");
+    let after = cluster.status_of(leader).await.expect("the leader responds");
+    assert_eq!(after.term, before.term, "an unnecessary election took place");
     assert_eq!(after.leader_id, before.leader_id);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_serve_over_a_round_trip_just_below_the_limit() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
-    cluster.client().put("near", "1").await.expect("a majority is there");
+    cluster.client().put("near", "1").await.expect("a quorum is available");
     for proxy in &proxies {
-        proxy.set(Link::Far(Duration::from_millis(275)));
+        proxy.set(Link::Delayed(Duration::from_millis(275)));
     }
-    let served = (0..3).map(async |place| {
-        let (client, key) = (cluster.client_of(place), format!("far{place}"));
+    let served = (0..3).map(async |index| {
+        let (client, key) = (cluster.client_of(index), format!("far{index}"));
         client.put(key.clone(), "1").await.expect("acknowledged");
-        assert_eq!(client.get(key).await.expect("read").expect("there").value, "1");
+        assert_eq!(client.get(key).await.expect("read").expect("it exists").value, "1");
     });
     futures_util::future::join_all(served).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_round_trips_exceed_the_limit_hands_over() {
+async fn a_leader_whose_round_trips_exceed_the_limit_transfers_leadership() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let (old, client) = (cluster.leader().await, cluster.client());
     let load = Load::start(&client, "load", 2);
     load.wait_for_more(10).await;
-    // Only what others send to a node passes its proxy, so the next leader is near the old one.
+    // A proxy delays only the connections to its node, so the next leader reaches the old one
+    // quickly.
     for offset in [1, 2] {
-        proxies[(old + offset) % 3].set(Link::Far(Duration::from_millis(330)));
+        proxies[(old + offset) % 3].set(Link::Delayed(Duration::from_millis(330)));
     }
     eventually("another node leads", async || {
         let status = cluster.status_of(old).await?;
@@ -86,75 +87,78 @@ async fn a_leader_whose_round_trips_exceed_the_limit_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_have_fallen_silent_are_made_anew() {
+async fn silently_dropped_connections_are_reestablished() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let client = cluster.client();
-    client.put("before", "1").await.expect("a majority is there");
+    client.put("before", "1").await.expect("a quorum is available");
     for round in 0..3 {
         let leader = cluster.leader().await;
         for proxy in &proxies {
             proxy.set(Link::Silent);
         }
-        // Nothing says so to either end: the heartbeats go out and are taken.
+        // Neither end gets an error: the proxy accepts the heartbeats and discards them.
         let alone = cluster.client_of(leader);
         let short = Duration::from_secs(2);
         assert!(alone.put("lost", "1").timeout(short).await.is_err(), "no quorum in {round}");
         for proxy in &proxies {
             proxy.set(Link::Open);
         }
-        client.put("after", "2").await.expect("new connections pass");
+        client.put("after", "2").await.expect("new connections work");
     }
     cluster.wait_converged().await;
 }
 
-/// Far longer than a test waits for anything.
-const LONG_SILENCES: &str = "[raft]\nelection_timeout_min_ms = 300000\n\
+/// Election timeouts that are far longer than any wait in a test.
+const LONG_ELECTION_TIMEOUTS: &str = "[raft]\nelection_timeout_min_ms = 300000\n\
     election_timeout_max_ms = 310000\nquorum_loss_probe_interval_ms = 620000\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_is_succeeded_before_its_silence_would_have_said_anything() {
+async fn a_killed_leader_is_replaced_before_the_election_timeout() {
     let mut cluster = Cluster::start(3);
-    for place in 0..3 {
-        cluster.nodes[place].set_config(LONG_SILENCES);
-        cluster.nodes[place].restart();
+    for index in 0..3 {
+        cluster.nodes[index].set_config(LONG_ELECTION_TIMEOUTS);
+        cluster.nodes[index].restart();
     }
     let client = cluster.client();
-    client.put("before", "1").await.expect("a majority is there");
+    client.put("before", "1").await.expect("a quorum is available");
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
     cluster.nodes[leader].kill();
-    client.put("after", "2").await.expect("the others have seen it die");
+    client.put("after", "2").await.expect("the followers detect the exit");
     let successor = cluster.leader().await;
     assert_ne!(successor, leader);
-    eventually("a follower has said so", async || {
-        let said = |place: usize| cluster.nodes[place].log().contains("process is gone");
-        (0..3).any(|place| place != leader && said(place)).then_some(())
+    eventually("a follower logs the exit", async || {
+        let has_logged = |index: usize| cluster.nodes[index].log().contains("process is gone");
+        (0..3).any(|index| index != leader && has_logged(index)).then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_back_before_anybody_misses_it_is_succeeded_at_once() {
+async fn a_leader_that_restarts_unnoticed_triggers_an_election_at_once() {
     let mut cluster = Cluster::start(3);
-    for place in 0..3 {
-        cluster.nodes[place].set_config(LONG_SILENCES);
-        cluster.nodes[place].restart();
+    for index in 0..3 {
+        cluster.nodes[index].set_config(LONG_ELECTION_TIMEOUTS);
+        cluster.nodes[index].restart();
     }
     let client = cluster.client();
-    client.put("before", "1").await.expect("a majority is there");
+    client.put("before", "1").await.expect("a quorum is available");
     let leader = cluster.leader().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    // The others see its connections end only when its port is open again.
-    for place in others {
-        cluster.nodes[place].pause();
+    // The followers see the leader's connections close only after its port is open again.
+    for index in others {
+        cluster.nodes[index].pause();
     }
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start();
     let port = cluster.nodes[leader].peer;
     eventually("the port is open again", async || TcpStream::connect(port).await.ok()).await;
-    for place in others {
-        cluster.nodes[place].resume();
+    for index in others {
+        cluster.nodes[index].resume();
     }
-    client.put("after", "2").await.expect("the leader of before has asked for votes");
-    assert_eq!(client.get("before").await.expect("it reads").expect("it is there").value, "1");
+    client.put("after", "2").await.expect("the restarted leader starts an election");
+    assert_eq!(
+        client.get("before").await.expect("the I/O succeeds").expect("it exists").value,
+        "1"
+    );
 }

@@ -1,4 +1,4 @@
-//! Watches: every change once and in order, whatever happens to nodes, connections and readers.
+//! Watches deliver every change once and in order, through failovers, compactions and slow readers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,22 +9,22 @@ use tokio::time::timeout;
 
 use crate::cluster::harness::{Cluster, chainfire};
 
-/// Reads changes up to `revision`, which must come.
+/// Reads events until the watch has reached `revision`.
 async fn read_through(watch: &mut Watch, revision: u64) -> Vec<WatchEvent> {
     let mut events = Vec::new();
     while watch.revision() < revision {
-        events.extend(watch.next().await.expect("nothing ends this watch").events);
+        events.extend(watch.next().await.expect("the watch stays open").events);
     }
     events
 }
 
-/// Checks that revisions never go back.
+/// Checks that revisions never decrease.
 fn check_order(events: &[WatchEvent]) {
     let revisions: Vec<u64> = events.iter().map(|event| event.kv.mod_revision).collect();
     assert!(revisions.is_sorted(), "{revisions:?}");
 }
 
-/// What is left after these changes.
+/// Returns the state that results from these events.
 fn replay(events: Vec<WatchEvent>) -> BTreeMap<bytes::Bytes, KeyValue> {
     let mut state = BTreeMap::new();
     for event in events {
@@ -46,7 +46,7 @@ async fn state_of(client: &Client, prefix: &'static str) -> BTreeMap<bytes::Byte
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_tells_every_change_once_through_failovers() {
+async fn a_watch_delivers_every_change_once_through_failovers() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     let mut watch = client.watch(KeyRange::prefix("w/")).await.expect("the cluster serves");
@@ -72,7 +72,7 @@ async fn a_watch_tells_every_change_once_through_failovers() {
     let mut events = Vec::new();
     for _ in 0..2 {
         while events.len() < 200 {
-            events.extend(watch.next().await.expect("nothing ends this watch").events);
+            events.extend(watch.next().await.expect("the watch stays open").events);
         }
         let leader = cluster.leader().await;
         cluster.nodes[leader].restart();
@@ -84,19 +84,19 @@ async fn a_watch_tells_every_change_once_through_failovers() {
     let all = seen.len();
     seen.sort();
     seen.dedup();
-    assert_eq!(seen.len(), all, "a change was told twice");
-    // Every version of a key was told, or its number would not match.
+    assert_eq!(seen.len(), all, "an event was delivered twice");
+    // Replaying the events must reproduce the stored pairs, including their versions.
     assert_eq!(replay(events), state_of(&client, "w/").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_that_is_slow_misses_nothing() {
-    let cluster = Cluster::of_one();
+async fn a_slow_reader_misses_no_event() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let listed = client.watch(KeyRange::prefix("big/")).list().await.expect("the node serves");
     assert!(listed.kvs.is_empty());
     let mut watch = listed.watch;
-    // Several times what may wait for a reader.
+    // Write several times as much as may be buffered for one reader.
     let value = vec![7_u8; 500_000];
     let mut last = 0;
     for number in 0..40 {
@@ -109,8 +109,8 @@ async fn a_reader_that_is_slow_misses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_begins_in_the_past_or_says_from_where_it_can() {
-    let cluster = Cluster::of_one();
+async fn a_watch_starts_at_a_past_revision_or_reports_the_compaction() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let mut revisions = Vec::new();
     for value in ["1", "2", "3"] {
@@ -119,45 +119,51 @@ async fn a_watch_begins_in_the_past_or_says_from_where_it_can() {
     let gone = client.delete("k").await.expect("the node serves").revision;
     let range = KeyRange::single("k");
     let watch = client.watch(range.clone()).from_revision(revisions[1]).prev_kv();
-    let mut watch = watch.await.expect("it is not compacted");
+    let mut watch = watch.await.expect("the revision is not compacted");
     let events = read_through(&mut watch, gone).await;
     let text = |pair: &KeyValue| String::from_utf8_lossy(&pair.value).into_owned();
-    let told = events.iter().map(|event| {
+    let described = events.iter().map(|event| {
         let before = event.prev_kv.as_ref().map(text).unwrap_or_default();
         format!("{} {before}->{}", event.is_delete, text(&event.kv))
     });
-    assert_eq!(told.collect::<Vec<_>>(), ["false 1->2", "false 2->3", "true 3->"]);
+    assert_eq!(described.collect::<Vec<_>>(), ["false 1->2", "false 2->3", "true 3->"]);
 
     let deletes = client.watch(range.clone()).from_revision(revisions[0]).skip_puts();
-    let mut deletes = deletes.await.expect("it is not compacted");
+    let mut deletes = deletes.await.expect("the revision is not compacted");
     assert_eq!(read_through(&mut deletes, gone).await.len(), 1);
 
-    client.compact(gone).await.expect("the revision is there");
-    // With the first answer or with the next.
+    client.compact(gone).await.expect("the revision exists");
+    // The error arrives either on creation or with the first read.
     let error = match client.watch(range).from_revision(2).await {
         Ok(mut too_old) => too_old.next().await.expect_err("the history is gone"),
         Err(error) => error,
     };
     let compacted = WatchEnd::Compacted { compact_revision: gone };
     assert_eq!(error, Error::Failed(Failure::WatchEnded(compacted)));
-    let error = client.watch(KeyRange::between("b", "a")).await.expect_err("no key is in it");
+    let error = client.watch(KeyRange::between("b", "a")).await.expect_err("the range is empty");
     assert_eq!(error, Error::Failed(Failure::WatchEnded(WatchEnd::EmptyRange)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_is_as_new_as_is_asked_for() {
+async fn a_mirror_reaches_the_requested_revision() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     client.put("services/a", "1").await.expect("the cluster serves");
     let mirror = client.mirror("services/").await.expect("the cluster serves");
-    assert_eq!(mirror.get().expect("it follows").pairs.len(), 1);
+    assert_eq!(mirror.get().expect("the mirror is running").pairs.len(), 1);
     for round in 0..20 {
         let revision = match round % 2 {
-            0 => client.put("services/b", format!("{round}")).await.expect("serves").revision,
-            // Not among the keys: only progress tells how far the mirror is.
-            _ => client.put("elsewhere", "x").await.expect("serves").revision,
+            0 => {
+                client
+                    .put("services/b", format!("{round}"))
+                    .await
+                    .expect("the cluster serves")
+                    .revision
+            }
+            // This key is outside the prefix, so only a progress notification advances the mirror.
+            _ => client.put("elsewhere", "x").await.expect("the cluster serves").revision,
         };
-        let known = mirror.reach(revision).await.expect("it follows");
+        let known = mirror.reach(revision).await.expect("the mirror is running");
         let expected = format!("{}", round / 2 * 2);
         assert_eq!(known.pairs[&b"services/b"[..]].value, expected.into_bytes());
         if round == 10 {
@@ -166,30 +172,31 @@ async fn a_mirror_is_as_new_as_is_asked_for() {
         }
     }
     let deleted = client.delete("services/a").await.expect("the cluster serves").revision;
-    assert_eq!(mirror.reach(deleted).await.expect("it follows").pairs.len(), 1);
+    assert_eq!(mirror.reach(deleted).await.expect("the mirror is running").pairs.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_says_when_its_own_keys_change() {
-    let cluster = Cluster::of_one();
+async fn a_mirror_signals_only_changes_to_its_own_keys() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let mut mirror = client.mirror("services/").await.expect("the node serves");
     let other = client.put("elsewhere", "x").await.expect("the node serves").revision;
-    mirror.reach(other).await.expect("it follows");
+    mirror.reach(other).await.expect("the mirror is running");
     assert!(timeout(Duration::ZERO, mirror.changed()).await.is_err(), "only other keys changed");
     let own = client.put("services/a", "1").await.expect("the node serves").revision;
     client.put("elsewhere", "y").await.expect("the node serves");
-    let changed = mirror.changed().await.expect("it follows");
+    let changed = mirror.changed().await.expect("the mirror is running");
     assert_eq!(changed.pairs[&b"services/a"[..]].mod_revision, own);
     let deleted = client.delete("services/a").await.expect("the node serves").revision;
-    mirror.reach(deleted).await.expect("it follows");
-    let changed = timeout(Duration::ZERO, mirror.changed()).await.expect("it is known already");
-    assert!(changed.expect("it follows").pairs.is_empty());
+    mirror.reach(deleted).await.expect("the mirror is running");
+    let changed =
+        timeout(Duration::ZERO, mirror.changed()).await.expect("the change is already known");
+    assert!(changed.expect("the mirror is running").pairs.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_runs_for_each_change() {
-    let cluster = Cluster::of_one();
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let first = client.put("k", "one").await.expect("the node serves").revision;
     client.put("k", "two").await.expect("the node serves");
@@ -206,8 +213,8 @@ async fn a_command_runs_for_each_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_there_before_is_told_however_large_it_is() {
-    let cluster = Cluster::of_one();
+async fn previous_values_are_delivered_however_large_they_are() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let watch = client.watch(KeyRange::prefix("big/")).prev_kv();
     let mut watch = watch.await.expect("the node serves");
@@ -217,7 +224,7 @@ async fn what_was_there_before_is_told_however_large_it_is() {
             client.put(format!("big/{key:02}"), vec![7_u8; size]).await.expect("the node serves");
         }
     }
-    // One revision with many times its own size before it.
+    // The previous values in this revision are many times larger than the revision itself.
     let gone = client.delete_range(KeyRange::prefix("big/")).await.expect("the node serves");
     let events = read_through(&mut watch, gone.revision).await;
     let before = |event: &WatchEvent| event.prev_kv.as_ref().map(|pair| pair.value.len());
@@ -239,7 +246,7 @@ async fn a_watch_that_is_up_to_date_survives_every_compaction() {
             for number in 0..100 {
                 let put = client.put(format!("k/{writer}"), format!("{number}"));
                 last = put.await.expect("the cluster serves").revision;
-                // Somebody else may have compacted at a later one.
+                // Another writer may already have compacted at a later revision.
                 let _ = client.compact(last).await;
             }
             last
@@ -249,14 +256,14 @@ async fn a_watch_that_is_up_to_date_survives_every_compaction() {
     let events = tokio::spawn(async move {
         let mut events = Vec::new();
         while events.len() < 800 {
-            events.extend(watch.next().await.expect("nothing ends this watch").events);
+            events.extend(watch.next().await.expect("the watch stays open").events);
         }
         events
     });
     for writer in writers {
         last = last.max(writer.await.expect("the writer does not panic"));
     }
-    let events = events.await.expect("the watch tells everything");
+    let events = events.await.expect("the watch delivers every event");
     check_order(&events);
     assert_eq!(events.last().map(|event| event.kv.mod_revision), Some(last));
 }

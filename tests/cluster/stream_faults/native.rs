@@ -7,42 +7,42 @@ use chainfire::wait::soon;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::{Fault, LONG, Scene};
-use crate::cluster::backup::{done, text};
+use super::{Fault, FaultFixture, LONG};
+use crate::cluster::backup::{run_ok, text};
 use crate::cluster::harness::{Cluster, Node, root_credentials};
 
-async fn a_watch_and_a_lock_waiter_move(fault: Fault) {
-    let scene = Scene::start().await;
-    let healthy = scene.cluster.client_of(scene.leader);
-    let held = healthy.lock("lock").ttl(LONG).await.expect("it is free");
-    let client = scene.client_at_victim();
+async fn check_watch_and_lock_waiter_fail_over(fault: Fault) {
+    let fixture = FaultFixture::start().await;
+    let healthy = fixture.cluster.client_of(fixture.leader);
+    let held = healthy.lock("lock").ttl(LONG).await.expect("the lock is free");
+    let client = fixture.client_at_victim();
     let mut watch = client.watch(KeyRange::single("missed")).await.expect("the cluster serves");
     // Its lease does not expire meanwhile, and no renewal makes the client change nodes.
     let waiter = client.lock("lock").ttl(LONG);
     let waiter = tokio::spawn(async move { waiter.await });
-    scene.wait_watched(2.0).await;
-    scene.inflict(fault).await;
-    held.release().await.expect("a majority is there");
+    fixture.wait_watched(2.0).await;
+    fixture.inject(fault).await;
+    held.release().await.expect("a quorum is available");
 
     let lock = soon(waiter).await.expect("no panic");
     lock.expect("it is the waiter's turn");
-    let changes = soon(watch.next()).await.expect("it goes on");
+    let changes = soon(watch.next()).await.expect("the watch continues");
     assert_eq!(changes.events.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_and_a_lock_waiter_leave_a_member_that_is_cut_off() {
-    a_watch_and_a_lock_waiter_move(Fault::CutOff).await;
+async fn a_watch_and_a_lock_waiter_leave_a_partitioned_member() {
+    check_watch_and_lock_waiter_fail_over(Fault::Partitioned).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_and_a_lock_waiter_leave_a_member_that_applies_nothing() {
-    a_watch_and_a_lock_waiter_move(Fault::Stalled).await;
+    check_watch_and_lock_waiter_fail_over(Fault::Stalled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_and_a_lock_waiter_leave_a_member_that_is_frozen() {
-    a_watch_and_a_lock_waiter_move(Fault::Frozen).await;
+async fn a_watch_and_a_lock_waiter_leave_a_paused_member() {
+    check_watch_and_lock_waiter_fail_over(Fault::Paused).await;
 }
 
 /// Opens a watch over HTTP, and reads the response up to its first update.
@@ -64,26 +64,26 @@ async fn watch_over_http(node: &Node) -> BufReader<TcpStream> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_over_http_ends_with_an_error_on_a_member_that_applies_nothing() {
-    let scene = Scene::start().await;
-    let mut watch = watch_over_http(&scene.cluster.nodes[scene.victim]).await;
-    scene.inflict(Fault::Stalled).await;
+    let fixture = FaultFixture::start().await;
+    let mut watch = watch_over_http(&fixture.cluster.nodes[fixture.victim]).await;
+    fixture.inject(Fault::Stalled).await;
     let mut rest = String::new();
     soon(watch.read_to_string(&mut rest)).await.expect("read");
     assert!(rest.contains("{\"error\":") && rest.contains("use another node"), "{rest}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_says_to_list_again_when_the_cluster_was_restored_as_a_new_one() {
-    let mut cluster = Cluster::of_one();
+async fn a_watch_fails_with_advice_to_list_again_after_a_restore_as_a_new_cluster() {
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     let mut watch = client.watch(KeyRange::prefix("k/")).await.expect("the node serves");
     let mut mirror = client.mirror("k/").await.expect("the node serves");
     let (file, restored) = (cluster.directory().join("backup"), cluster.directory().join("new"));
-    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
     let node = &mut cluster.nodes[0];
     node.kill();
     let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&restored)];
-    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    run_ok(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
     node.data_dir = restored;
     node.clear_initial_cluster();
     node.restart();

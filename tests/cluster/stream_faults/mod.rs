@@ -1,4 +1,4 @@
-//! Streams on a member that is cut off, has stopped applying, is frozen or stops.
+//! Streams on a member that is partitioned, has stopped applying, is paused or shuts down.
 
 mod etcd;
 pub mod grpc;
@@ -15,19 +15,19 @@ use crate::cluster::join::metric;
 /// A time to live that outlasts a test.
 const LONG: Duration = Duration::from_secs(600);
 
-/// What befalls the member.
+/// A fault to inject into the victim.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// No peer reaches it.
-    CutOff,
-    /// It hears its leader and applies nothing.
+    /// No peer can reach it.
+    Partitioned,
+    /// It receives entries from the leader but applies none.
     Stalled,
-    /// Its process does not run.
-    Frozen,
+    /// Its process is paused.
+    Paused,
 }
 
-/// Three members, of which one follower is about to be in trouble.
-struct Scene {
+/// Three members. The victim is the follower into which the fault is injected.
+struct FaultFixture {
     cluster: Cluster,
     proxies: Vec<Proxy>,
     holds: Vec<Holds>,
@@ -35,13 +35,13 @@ struct Scene {
     victim: usize,
 }
 
-impl Scene {
+impl FaultFixture {
     async fn start() -> Self {
         let mut cluster = Cluster::new(3);
         let directory = cluster.directory().to_owned();
         let (mut proxies, mut holds, mut members) = (Vec::new(), Vec::new(), Vec::new());
         for node in &mut cluster.nodes {
-            let proxy = Proxy::before(node.peer).await;
+            let proxy = Proxy::in_front_of(node.peer).await;
             // The limit on stale reads would end a watch too, a minute later.
             let limits = "[limits]\nstale_reads_max_ms = 600000\n";
             node.set_config(&format!("advertise_peer = \"{}\"\n{limits}", proxy.address));
@@ -49,7 +49,7 @@ impl Scene {
             members.push(format!("{}={}", node.name, proxy.address));
             proxies.push(proxy);
             let own = Holds::new(&directory.join(format!("{}-holds", node.name)));
-            own.govern(node);
+            own.attach(node);
             holds.push(own);
         }
         for node in &mut cluster.nodes {
@@ -63,7 +63,7 @@ impl Scene {
         Self { cluster, proxies, holds, leader, victim: (leader + 1) % 3 }
     }
 
-    /// A client that stays with the victim until that fails it.
+    /// Returns a client that uses the victim until a request fails there.
     fn client_at_victim(&self) -> Client {
         let address = |offset: usize| &self.cluster.nodes[(self.victim + offset) % 3].client;
         let client = Client::builder()
@@ -71,7 +71,7 @@ impl Scene {
             .credentials(&root_credentials())
             .follow_leader(false)
             .timeout(WAIT_MAX);
-        client.build().expect("the addresses are addresses")
+        client.build().expect("the addresses are valid")
     }
 
     /// Waits until the victim has this many watches.
@@ -81,21 +81,21 @@ impl Scene {
         eventually("the waiter waits", is_reached).await;
     }
 
-    /// Begins the fault, and writes the key `missed`, which the victim does not see.
-    async fn inflict(&self, fault: Fault) {
+    /// Injects the fault and writes the key `missed`, which the victim does not see.
+    async fn inject(&self, fault: Fault) {
         let client = self.cluster.client_of(self.leader);
         match fault {
-            Fault::CutOff => {
+            Fault::Partitioned => {
                 self.proxies[self.victim].set(Link::Cut);
-                self.proxies[self.victim].wait_missed(1).await;
+                self.proxies[self.victim].wait_rejected(1).await;
             }
             Fault::Stalled => {
                 self.holds[self.victim].hold("state.apply");
-                client.put("stall", "1").await.expect("a majority is there");
+                client.put("stall", "1").await.expect("a quorum is available");
                 self.holds[self.victim].wait_reached("state.apply").await;
             }
-            Fault::Frozen => self.cluster.nodes[self.victim].pause(),
+            Fault::Paused => self.cluster.nodes[self.victim].pause(),
         }
-        client.put("missed", "1").await.expect("a majority is there");
+        client.put("missed", "1").await.expect("a quorum is available");
     }
 }

@@ -1,7 +1,7 @@
-//! Strangers and greedy users at every door, while others are served.
+//! Unauthenticated callers and greedy users flood every listener while other clients are served.
 //!
-//! The attackers do as much as they can until the others are done. What is checked is that everybody
-//! else is served, and how much the node grows, not how fast it is.
+//! The attackers run at full speed until the other clients have finished. The tests check that
+//! those clients are served and that the node's memory is bounded. They do not measure speed.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -18,32 +18,32 @@ use tokio::task::JoinSet;
 
 use crate::cluster::harness::{Cluster, free_address, root_credentials};
 
-/// What a node may grow by under attack.
+/// The most that a node's memory may grow under attack.
 const GROWTH_KIB_MAX: u64 = 128 * 1_024;
-/// What others do meanwhile.
+/// The number of puts that a legitimate client makes during the attack.
 const PUTS: u64 = 50;
 
-/// Attackers that go on until this is dropped.
+/// Attackers that run until this is dropped.
 struct Attack {
-    over: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     tried: Arc<AtomicU64>,
     tasks: JoinSet<()>,
 }
 
 impl Attack {
     fn new() -> Self {
-        Self { over: Arc::default(), tried: Arc::default(), tasks: JoinSet::new() }
+        Self { stop: Arc::default(), tried: Arc::default(), tasks: JoinSet::new() }
     }
 
-    /// Has `count` attackers do `once` again and again.
+    /// Starts `count` attackers that call `once` in a loop.
     fn add<Once>(&mut self, count: usize, once: impl Fn() -> Once + Clone + Send + 'static)
     where
         Once: Future<Output = ()> + Send,
     {
         for _ in 0..count {
-            let (over, tried, once) = (self.over.clone(), self.tried.clone(), once.clone());
+            let (stop, tried, once) = (self.stop.clone(), self.tried.clone(), once.clone());
             self.tasks.spawn(async move {
-                while !over.load(Ordering::Relaxed) {
+                while !stop.load(Ordering::Relaxed) {
                     once().await;
                     tried.fetch_add(1, Ordering::Relaxed);
                     tokio::task::yield_now().await;
@@ -52,9 +52,9 @@ impl Attack {
         }
     }
 
-    /// Waits until it is under way.
-    async fn has_begun(&self) {
-        eventually("the attack is under way", async || {
+    /// Waits until the attackers have made more than 100 attempts.
+    async fn wait_started(&self) {
+        eventually("the attack has started", async || {
             (self.tried.load(Ordering::Relaxed) > 100).then_some(())
         })
         .await;
@@ -63,7 +63,7 @@ impl Attack {
 
 impl Drop for Attack {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -72,25 +72,26 @@ async fn open(address: SocketAddr) {
     drop(TcpStream::connect(address).await);
 }
 
-/// Begins to say something, and waits until the node has had enough.
-async fn begin(address: SocketAddr, said: &'static [u8]) {
+/// Sends an incomplete request, and waits until the node responds or closes the connection.
+async fn send_partial(address: SocketAddr, bytes: &'static [u8]) {
     let Ok(mut stream) = TcpStream::connect(address).await else { return };
-    if stream.write_all(said).await.is_ok() {
-        // Whatever it answers, and however it ends.
+    if stream.write_all(bytes).await.is_ok() {
+        // The outcome does not matter.
         let _ = stream.read(&mut [0; 64]).await;
     }
 }
 
-/// Shows a key with the wrong secret.
-async fn lie(endpoint: String) {
+/// Tries to authenticate with a valid access key ID and the wrong secret.
+async fn use_wrong_secret(endpoint: String) {
     let mut wrong = root_credentials();
     wrong.secret_access_key = SecretKey::new("0".repeat(60));
-    let liar = Client::builder().endpoints([endpoint]).credentials(&wrong).timeout(WAIT_MAX);
-    assert!(liar.connect().await.is_err(), "the secret is wrong");
+    let impostor = Client::builder().endpoints([endpoint]).credentials(&wrong).timeout(WAIT_MAX);
+    assert!(impostor.connect().await.is_err(), "the secret is wrong");
 }
 
 fn memory_kib(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
+    let status =
+        std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is running");
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let number = line.and_then(|line| line.split_whitespace().next()).expect("a number");
     number.parse().expect("a number")
@@ -105,7 +106,7 @@ async fn livez(address: SocketAddr) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
+async fn unauthenticated_floods_on_every_listener_block_no_client_and_no_audit_record() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.etcd = Some(free_address()));
     cluster.start_all();
@@ -117,27 +118,27 @@ async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
     let mut attack = Attack::new();
     for node in &cluster.nodes {
         let (clients, peers, http) = (node.client, node.peer, node.http);
-        let etcd = node.etcd.expect("it was set");
+        let etcd = node.etcd.expect("the etcd listener is enabled");
         for address in [clients, peers, http, etcd] {
             attack.add(2, move || open(address));
         }
-        attack.add(20, move || begin(http, b"GET /livez HTTP/1.1\r\nHost:"));
+        attack.add(20, move || send_partial(http, b"GET /livez HTTP/1.1\r\nHost:"));
         attack.add(10, move || {
-            begin(http, b"PUT /v1/keys/a HTTP/1.1\r\nContent-Length: 1500000\r\n\r\nx")
+            send_partial(http, b"PUT /v1/keys/a HTTP/1.1\r\nContent-Length: 1500000\r\n\r\nx")
         });
-        attack.add(20, move || begin(clients, b"\x93CHFIRE\n\x00\x02\x00\xff"));
-        attack.add(20, move || begin(peers, b"\x93CHFIRE\n\x00\x02\x00\xff"));
-        attack.add(20, move || begin(etcd, b"PRI * HTTP/2.0\r\n"));
-        attack.add(1, move || lie(clients.to_string()));
+        attack.add(20, move || send_partial(clients, b"\x93CHFIRE\n\x00\x02\x00\xff"));
+        attack.add(20, move || send_partial(peers, b"\x93CHFIRE\n\x00\x02\x00\xff"));
+        attack.add(20, move || send_partial(etcd, b"PRI * HTTP/2.0\r\n"));
+        attack.add(1, move || use_wrong_secret(clients.to_string()));
     }
-    attack.has_begun().await;
+    attack.wait_started().await;
 
     for number in 0..PUTS {
         client.put(format!("served/{number}"), "v").await.expect("served meanwhile");
     }
-    for place in 0..3 {
-        let http = cluster.nodes[place].http;
-        eventually("the probe is answered", async || livez(http).await).await;
+    for index in 0..3 {
+        let http = cluster.nodes[index].http;
+        eventually("the probe succeeds", async || livez(http).await).await;
     }
     client.access().add_user("ann").await.expect("an administrator is served");
     eventually("the change is in an audit log", async || {
@@ -148,27 +149,27 @@ async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
         logs.into_iter().any(|log| log.contains("\"user_add\"")).then_some(())
     })
     .await;
-    // A member that comes back gets through to the others.
+    // A restarted member can reconnect to the others.
     cluster.nodes[1].restart();
     cluster.wait_converged().await;
     let tried = attack.tried.load(Ordering::Relaxed);
     drop(attack);
 
-    for place in [0, 2] {
-        let grown = memory_kib(pids[place]).saturating_sub(before[place]);
-        assert!(grown < GROWTH_KIB_MAX, "node {place} grew by {grown} KiB");
+    for index in [0, 2] {
+        let grown = memory_kib(pids[index]).saturating_sub(before[index]);
+        assert!(grown < GROWTH_KIB_MAX, "node {index} grew by {grown} KiB");
     }
-    // Shown when the test fails, or is asked for it.
-    let _ = writeln!(std::io::stdout(), "{tried} attempts of strangers");
+    // This is shown when the test fails or runs with `--nocapture`.
+    let _ = writeln!(std::io::stdout(), "{tried} unauthenticated attempts");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_who_takes_all_it_can_leaves_room_for_others() {
-    let cluster = Cluster::of_one();
+async fn a_greedy_user_does_not_starve_other_users() {
+    let cluster = Cluster::single_node();
     let root = cluster.client();
     root.access().add_user("greedy").await.expect("added");
     root.access().grant_role("greedy", ROOT).await.expect("granted");
-    let key = root.access().create_key("greedy").await.expect("made");
+    let key = root.access().create_key("greedy").await.expect("created");
     let mut credentials = root_credentials();
     credentials.access_key_id = key.access_key_id;
     credentials.secret_access_key = SecretKey::new(key.secret_access_key);
@@ -180,16 +181,16 @@ async fn a_user_who_takes_all_it_can_leaves_room_for_others() {
     for _ in 0..3 {
         let endpoints = cluster.endpoints();
         let greedy = Client::builder().endpoints([endpoints]).credentials(&credentials);
-        let greedy = greedy.timeout(WAIT_MAX).build().expect("the address is an address");
+        let greedy = greedy.timeout(WAIT_MAX).build().expect("the address is valid");
         attack.add(20, move || {
             let greedy = greedy.clone();
             async move {
-                // Refused or not.
+                // The request may be rejected.
                 let _ = greedy.prefix("large/").await;
             }
         });
     }
-    attack.has_begun().await;
+    attack.wait_started().await;
     for number in 0..PUTS {
         root.put(format!("served/{number}"), "v").await.expect("served meanwhile");
         root.get("large/07").await.expect("served meanwhile");

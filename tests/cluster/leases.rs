@@ -1,4 +1,4 @@
-//! Leases, and the locks and elections that are made of them.
+//! Leases, and the locks and elections that are built on them.
 
 use std::io::Read as _;
 use std::process::Stdio;
@@ -9,10 +9,10 @@ use chainfire::clock::monotonic;
 use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
 use chainfire::wait::{WAIT_MAX, eventually, soon};
 
-use crate::cluster::distances::behind_proxies;
 use crate::cluster::harness::{Cluster, Link, Proxy, chainfire, command, root_credentials};
+use crate::cluster::slow_links::behind_proxies;
 
-/// The shortest time for which a lease is granted.
+/// The minimum TTL of a lease.
 const TTL: Duration = Duration::from_secs(2);
 
 async fn exists(client: &Client, key: &'static str) -> bool {
@@ -20,7 +20,7 @@ async fn exists(client: &Client, key: &'static str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_ends_with_its_keys_and_never_before_its_time() {
+async fn a_lease_expires_with_its_keys_and_never_early() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     let leases = client.leases();
@@ -29,20 +29,20 @@ async fn a_lease_ends_with_its_keys_and_never_before_its_time() {
     assert_eq!(leases.keep_alive([granted.id, 1]).await.expect("the cluster serves"), [2, 0]);
     let mut watch = client.watch(KeyRange::prefix("leased/")).await.expect("the cluster serves");
     for key in ["leased/a", "leased/b"] {
-        client.put(key, "v").lease(granted.id).await.expect("the lease is there");
+        client.put(key, "v").lease(granted.id).await.expect("the lease exists");
     }
     let status = leases.time_to_live(granted.id).keys().await.expect("the cluster serves");
-    let status = status.expect("the lease is there");
+    let status = status.expect("the lease exists");
     assert_eq!((status.granted_ttl_seconds, status.keys.len()), (2, 2));
-    // A new leader neither ends it early nor forgets it.
+    // A new leader neither expires the lease early nor forgets it.
     let leader = cluster.leader().await;
     cluster.nodes[leader].restart();
     let mut deleted = Vec::new();
     while deleted.is_empty() {
-        let changes = watch.next().await.expect("nothing ends this watch");
+        let changes = watch.next().await.expect("the watch stays open");
         deleted.extend(changes.events.into_iter().filter(|event| event.is_delete));
     }
-    assert!(renewed.elapsed() >= TTL, "it ended after {:?}", renewed.elapsed());
+    assert!(renewed.elapsed() >= TTL, "the lease expired after {:?}", renewed.elapsed());
     assert_eq!(deleted.len(), 2, "both keys in one revision");
     assert_eq!(deleted[0].kv.mod_revision, deleted[1].kv.mod_revision);
     assert!(leases.list().await.expect("the cluster serves").is_empty());
@@ -51,8 +51,8 @@ async fn a_lease_ends_with_its_keys_and_never_before_its_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_does_not_name_keys_whose_delete_is_not_written_out() {
-    let cluster = Cluster::of_one();
+async fn a_lease_does_not_list_keys_whose_delete_is_still_in_progress() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let lease = client.leases().grant(WAIT_MAX).await.expect("the node serves").id;
     for part in 0..100 {
@@ -61,7 +61,7 @@ async fn a_lease_does_not_name_keys_whose_delete_is_not_written_out() {
             TxnOperation::Put(PutRequest { key, lease, ..PutRequest::default() })
         };
         let txn = Txn::new().then((0..100).map(put));
-        client.txn(txn).await.expect("the lease is there");
+        client.txn(txn).await.expect("the lease exists");
     }
     let delete = tokio::spawn(client.delete_range(KeyRange::prefix("many/")).into_future());
     eventually("the delete is visible", async || {
@@ -69,29 +69,29 @@ async fn a_lease_does_not_name_keys_whose_delete_is_not_written_out() {
     })
     .await;
     let status = client.leases().time_to_live(lease).keys().await.expect("the node serves");
-    assert_eq!(status.expect("the lease is there").keys.len(), 0);
+    assert_eq!(status.expect("the lease exists").keys.len(), 0);
     delete.await.expect("no panic").expect("the node serves");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_held_lease_lives_until_it_is_let_go_or_nobody_can_be_asked() {
+async fn a_held_lease_lives_until_it_is_dropped_or_the_cluster_is_unreachable() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
-    // Long enough to be renewed after a change of leaders, also on a busy machine.
+    // This is long enough for a renewal after a change of leader, even on a busy machine.
     let ttl = TTL * 2;
     let (kept, dropped) = (client.leases().hold(ttl), client.leases().hold(ttl));
     let kept = kept.await.expect("the cluster serves");
     let dropped = dropped.await.expect("the cluster serves");
-    client.put("kept", "v").lease(kept.id()).await.expect("the lease is there");
-    client.put("dropped", "v").lease(dropped.id()).await.expect("the lease is there");
+    client.put("kept", "v").lease(kept.id()).await.expect("the lease exists");
+    client.put("dropped", "v").lease(dropped.id()).await.expect("the lease exists");
     drop(dropped);
-    eventually("a lease that was let go is revoked", async || {
+    eventually("the dropped lease is revoked", async || {
         (!exists(&client, "dropped").await).then_some(())
     })
     .await;
     let leader = cluster.leader().await;
     cluster.nodes[leader].restart();
-    crate::cluster::harness::last_for(ttl * 2).await;
+    crate::cluster::harness::sleep_for(ttl * 2).await;
     assert!(kept.is_held() && exists(&client, "kept").await);
 
     for node in &mut cluster.nodes {
@@ -109,19 +109,19 @@ async fn a_lease_and_a_lock_are_held_although_their_grant_took_longer_than_their
     cluster.nodes[0].pause();
     let (lease, lock, ()) =
         tokio::join!(client.leases().hold(TTL), client.lock("jobs").ttl(TTL), async {
-            crate::cluster::harness::last_for(TTL + TTL / 4).await;
+            crate::cluster::harness::sleep_for(TTL + TTL / 4).await;
             cluster.nodes[0].resume();
         });
-    let (lease, _lock) = (lease.expect("the node serves"), lock.expect("nobody holds it"));
+    let (lease, _lock) = (lease.expect("the node serves"), lock.expect("the lock is free"));
     assert!(lease.is_held());
-    client.put("kept", "v").lease(lease.id()).await.expect("the lease is there");
+    client.put("kept", "v").lease(lease.id()).await.expect("the lease exists");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_passes_on_in_order_and_keeps_its_last_holder_out() {
+async fn a_lock_is_acquired_in_order_and_fences_its_previous_holder() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
-    let first = client.lock("jobs").ttl(TTL).await.expect("nobody holds it");
+    let first = client.lock("jobs").ttl(TTL).await.expect("the lock is free");
     let busy = client.lock("jobs").ttl(TTL).wait(Duration::from_millis(200)).await;
     assert!(matches!(busy, Err(Error::Failed(Failure::Unavailable { .. }))), "{busy:?}");
     let guarded = |lock: &chainfire::client::Lock, value: &'static str| {
@@ -144,38 +144,44 @@ async fn a_lock_passes_on_in_order_and_keeps_its_last_holder_out() {
     let guard = first.guard();
     let token = first.token();
     first.release().await.expect("the cluster serves");
-    let second = second.await.expect("no panic").expect("it is its turn");
+    let second = second.await.expect("no panic").expect("the waiter is next");
     assert!(second.token() > token);
-    // Whoever woke up too late changes nothing.
+    // A write that is guarded by the released lock has no effect.
     let late = Txn::new().when([guard]).then([Step::put("result", "late")]);
     assert!(!client.txn(late).await.expect("the cluster serves").succeeded);
     assert!(guarded(&second, "second").await.expect("the cluster serves").succeeded);
-    assert!(!third.is_finished(), "only one has it");
+    assert!(!third.is_finished(), "the lock has only one holder");
     drop(second);
-    third.await.expect("no panic").expect("it is its turn").release().await.expect("serves");
+    third
+        .await
+        .expect("no panic")
+        .expect("the waiter is next")
+        .release()
+        .await
+        .expect("the cluster serves");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_can_read_who_leads() {
-    let cluster = Cluster::of_one();
+async fn an_observer_sees_each_leader_of_an_election() {
+    let cluster = Cluster::single_node();
     let client = cluster.client();
     let election = client.election("leader");
     assert_eq!(election.leader().await.expect("the node serves"), None);
     let mut leaders = election.observe();
-    let first = election.campaign("one").ttl(TTL).await.expect("nobody leads");
+    let first = election.campaign("one").ttl(TTL).await.expect("the election has no leader");
     assert_eq!(leaders.next().await.expect("the node serves").value, "one");
-    first.proclaim("uno").await.expect("it leads");
+    first.proclaim("uno").await.expect("leadership is held");
     assert_eq!(leaders.next().await.expect("the node serves").value, "uno");
     let second = tokio::spawn(election.campaign("two").ttl(TTL).into_future());
     first.release().await.expect("the node serves");
-    let second = second.await.expect("no panic").expect("it is its turn");
-    let told = leaders.next().await.expect("the node serves");
-    assert_eq!((&told.value[..], told.token), (&b"two"[..], second.token()));
+    let second = second.await.expect("no panic").expect("the waiter is next");
+    let observed = leaders.next().await.expect("the node serves");
+    assert_eq!((&observed.value[..], observed.token), (&b"two"[..], second.token()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_and_locks_serve_the_command_line() {
-    let cluster = Cluster::of_one();
+async fn leases_and_locks_work_from_the_command_line() {
+    let cluster = Cluster::single_node();
     let endpoints = cluster.endpoints();
     let run = |arguments: &[&str]| {
         let arguments = [&["--endpoints", &endpoints], arguments].concat();
@@ -184,7 +190,7 @@ async fn leases_and_locks_serve_the_command_line() {
     };
     let (code, granted) = run(&["lease", "grant", "60"]);
     assert_eq!(code, Some(0));
-    let lease = granted.split(' ').nth(1).expect("its name").to_owned();
+    let lease = granted.split(' ').nth(1).expect("a lease ID").to_owned();
     assert_eq!(granted, format!("lease {lease} granted with TTL(60s)\n"));
     assert_eq!(run(&["put", "k", "v", "--lease", &lease]), (Some(0), "OK\n".to_owned()));
     let (_, status) = run(&["lease", "timetolive", &lease, "--keys"]);
@@ -198,9 +204,9 @@ async fn leases_and_locks_serve_the_command_line() {
     let (code, printed) = run(&["lock", "jobs", "--", "sh", "-c", script]);
     assert_eq!(code, Some(3));
     assert!(printed.starts_with("jobs/"), "{printed}");
-    assert_eq!(run(&["get", "--prefix", "jobs/"]).1, "", "the lock is given back");
+    assert_eq!(run(&["get", "--prefix", "jobs/"]).1, "", "the lock is released");
 
-    // What the command started would write this, and keep the output open until then.
+    // If the command's child survived, it would keep the output open and then print this.
     let script = "(sleep 60; echo late) & wait";
     let arguments =
         ["--endpoints", &endpoints, "lock", "jobs", "--ttl", "2s", "--", "sh", "-c", script];
@@ -208,12 +214,12 @@ async fn leases_and_locks_serve_the_command_line() {
     let locked =
         tokio::task::spawn_blocking(move || chainfire(&arguments.each_ref().map(|it| &**it)));
     let client = cluster.client();
-    let holder = eventually("somebody has the lock", async || {
+    let holder = eventually("the lock is acquired", async || {
         client.prefix("jobs/").await.expect("read").kvs.pop()
     });
     client.leases().revoke(holder.await.lease).await.expect("revoked");
-    let output = locked.await.expect("it has ended");
-    assert_eq!(output.stdout, b"", "it went on without the lock");
+    let output = locked.await.expect("the command exits");
+    assert_eq!(output.stdout, b"", "the command kept running without the lock");
     assert_eq!(output.status.code(), Some(1));
 }
 
@@ -226,14 +232,14 @@ fn a_command_does_not_outlive_the_holder_of_its_lock() {
     let mut holder = holder.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("started");
     holder.stdout.as_mut().expect("piped").read_exact(&mut [0]).expect("the command runs");
     holder.kill().expect("killed");
-    let output = holder.wait_with_output().expect("it has ended");
-    assert_eq!(output.stdout, b"", "it went on without the lock");
+    let output = holder.wait_with_output().expect("the command exits");
+    assert_eq!(output.stdout, b"", "the command kept running without the lock");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
     let cluster = Cluster::start(3);
-    let proxies = cluster.nodes.iter().map(|node| Proxy::before(node.client));
+    let proxies = cluster.nodes.iter().map(|node| Proxy::in_front_of(node.client));
     let proxies = futures_util::future::join_all(proxies).await;
     let client = Client::builder()
         .endpoints(proxies.iter().map(|proxy| proxy.address.to_string()))
@@ -244,7 +250,7 @@ async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
         .expect("a client");
     let lease = client.leases().grant(Duration::from_secs(600)).await.expect("granted");
     let one_way = Duration::from_millis(2_500);
-    proxies.iter().for_each(|proxy| proxy.set(Link::Far(one_way)));
+    proxies.iter().for_each(|proxy| proxy.set(Link::Delayed(one_way)));
     let renewed = client.leases().keep_alive([lease.id]).timeout(4 * one_way).await;
     assert_eq!(renewed.expect("renewed"), [600]);
 }
@@ -255,11 +261,12 @@ async fn renewals_are_pipelined_on_a_slow_network() {
     let lease = cluster.client().leases().grant(Duration::from_secs(600)).await.expect("granted");
     let leader = cluster.leader().await;
     cluster.wait_converged().await;
-    proxies.iter().for_each(|proxy| proxy.set(Link::Far(Duration::from_millis(250))));
+    proxies.iter().for_each(|proxy| proxy.set(Link::Delayed(Duration::from_millis(250))));
     for member in [leader, (leader + 1) % 3] {
         let client = cluster.client_of(member);
         let mut renewals = tokio::task::JoinSet::new();
-        // Without pipelining there are at most two: one of renewals, and one with the leader's clock.
+        // Without pipelining, at most two entries are in flight: one with renewals and one with the
+        // leader's clock.
         eventually("four entries are in flight", async || {
             let client = client.clone();
             renewals.spawn(async move { client.leases().keep_alive([lease.id]).await });

@@ -1,4 +1,4 @@
-//! What becomes of holders, waiters and their commands when a lock is lost or a signal arrives.
+//! What happens to holders, waiters and their commands when a lock is lost or a signal arrives.
 
 use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
@@ -12,25 +12,26 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::harness::{Cluster, chainfire, command, root_credentials_file};
 
-/// So long that no renewal and no expiry falls into a test.
+/// A TTL so long that no renewal or expiry happens during a test.
 const LONG: Duration = Duration::from_secs(600);
 
-/// Starts a child, and an orphan in a session of its own. All three note their process IDs.
+/// A script that starts a child, and an orphan in its own session. It writes all three process IDs
+/// to the file `pids`.
 const TREE: &str =
     "sleep 200 & a=$!; b=$(setsid sleep 200 >/dev/null & echo $!); echo $$ $a $b >pids; wait";
 
 /// A node, and a directory for the commands that run under its lock `jobs`.
-struct Site {
+struct LockFixture {
     cluster: Cluster,
     client: Client,
 }
 
-/// A process that is killed with the test.
+/// A process that is killed on drop.
 struct Running(Child);
 
-impl Site {
+impl LockFixture {
     fn new() -> Self {
-        let cluster = Cluster::of_one();
+        let cluster = Cluster::single_node();
         Self { client: cluster.client(), cluster }
     }
 
@@ -44,7 +45,7 @@ impl Site {
         self.start(command(&[&["lock", "jobs"], options, &["--", "sh", "-c", script]].concat()))
     }
 
-    /// A program that finds `chainfire` in its path.
+    /// Starts a program with `chainfire` in its `PATH`.
     fn program(&self, program: &str, arguments: &[&str]) -> Running {
         let binary = std::path::Path::new(env!("CARGO_BIN_EXE_chainfire"));
         let directory = binary.parent().expect("a directory").display();
@@ -84,7 +85,8 @@ impl Site {
         self.client.delete(key).await.expect("the node serves");
     }
 
-    /// Waits until every process in the file `pids` is in one of these states. `Z` includes gone.
+    /// Waits until every process in the file `pids` is in one of these states. A process that no
+    /// longer exists counts as `Z`.
     async fn wait_for_tree(&self, states: &str) {
         let pids = self.line("pids").await;
         let state = |pid| {
@@ -98,15 +100,15 @@ impl Site {
 
 impl Running {
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).expect("it runs");
+        kill_process(Pid::from_child(&self.0), signal).expect("the process is running");
     }
 
     fn press(&mut self, keys: &str) {
-        self.0.stdin.as_mut().expect("piped").write_all(keys.as_bytes()).expect("it reads");
+        self.0.stdin.as_mut().expect("piped").write_all(keys.as_bytes()).expect("the I/O succeeds");
     }
 
     async fn exit(&mut self) -> ExitStatus {
-        eventually("it exits", async || self.0.try_wait().expect("a child")).await
+        eventually("the process exits", async || self.0.try_wait().expect("a child")).await
     }
 }
 
@@ -119,183 +121,189 @@ impl Drop for Running {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holders_leaders_and_waiters_learn_that_their_key_is_gone() {
-    let site = Site::new();
-    let lock = site.client.lock("jobs").ttl(LONG).await.expect("nobody holds it");
-    let waiter = tokio::spawn(site.client.lock("jobs").ttl(LONG).into_future());
-    let keys = site.wait_for_keys(2).await;
+    let fixture = LockFixture::new();
+    let lock = fixture.client.lock("jobs").ttl(LONG).await.expect("the lock is free");
+    let waiter = tokio::spawn(fixture.client.lock("jobs").ttl(LONG).into_future());
+    let keys = fixture.wait_for_keys(2).await;
     let waiting = keys.iter().find(|pair| pair.key != lock.key()).expect("the other one");
-    site.client.delete(waiting.key.clone()).await.expect("the node serves");
+    fixture.client.delete(waiting.key.clone()).await.expect("the node serves");
     let waited = soon(waiter).await.expect("no panic");
     assert!(matches!(waited, Err(Error::Failed(Failure::LeaseLost))), "{waited:?}");
     assert!(lock.lease().is_held());
-    site.delete_key().await;
+    fixture.delete_key().await;
     soon(lock.lost()).await;
     assert!(!lock.lease().is_held());
 
-    let leader = site.client.election("jobs").campaign("one").ttl(LONG).await.expect("it leads");
-    leader.proclaim("uno").await.expect("a put is no loss");
-    site.client.leases().revoke(leader.lease().id()).await.expect("the node serves");
+    let leader = fixture
+        .client
+        .election("jobs")
+        .campaign("one")
+        .ttl(LONG)
+        .await
+        .expect("leadership is held");
+    leader.proclaim("uno").await.expect("a put does not lose the leadership");
+    fixture.client.leases().revoke(leader.lease().id()).await.expect("the node serves");
     soon(leader.lost()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_kills_the_whole_tree() {
-    let site = Site::new();
-    let mut holder = site.lock(&["--ttl", "600"], TREE);
-    site.wait_for_tree("S").await;
-    site.delete_key().await;
-    site.wait_for_tree("Z").await;
+    let fixture = LockFixture::new();
+    let mut holder = fixture.lock(&["--ttl", "600"], TREE);
+    fixture.wait_for_tree("S").await;
+    fixture.delete_key().await;
+    fixture.wait_for_tree("Z").await;
     assert_eq!(holder.exit().await.code(), Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_holder_takes_the_whole_tree_with_it() {
-    let site = Site::new();
-    let holder = site.lock(&["--ttl", "600"], TREE);
-    site.wait_for_tree("S").await;
+    let fixture = LockFixture::new();
+    let holder = fixture.lock(&["--ttl", "600"], TREE);
+    fixture.wait_for_tree("S").await;
     holder.signal(Signal::KILL);
-    site.wait_for_tree("Z").await;
+    fixture.wait_for_tree("Z").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_guard_takes_the_whole_tree_with_it() {
-    let site = Site::new();
-    let mut holder = site.lock(&["--ttl", "600"], &format!("echo $PPID >guard; {TREE}"));
-    site.wait_for_tree("S").await;
-    let guard = Pid::from_raw(site.line("guard").await.parse().expect("a number"));
-    kill_process(guard.expect("not 0"), Signal::KILL).expect("it runs");
-    site.wait_for_tree("Z").await;
+    let fixture = LockFixture::new();
+    let mut holder = fixture.lock(&["--ttl", "600"], &format!("echo $PPID >guard; {TREE}"));
+    fixture.wait_for_tree("S").await;
+    let guard = Pid::from_raw(fixture.line("guard").await.parse().expect("a number"));
+    kill_process(guard.expect("not 0"), Signal::KILL).expect("the process is running");
+    fixture.wait_for_tree("Z").await;
     assert_eq!(holder.exit().await.code(), Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tree_stops_and_continues_with_its_holder() {
-    let site = Site::new();
-    let holder = site.lock(&["--ttl", "600"], TREE);
-    site.wait_for_tree("S").await;
+    let fixture = LockFixture::new();
+    let holder = fixture.lock(&["--ttl", "600"], TREE);
+    fixture.wait_for_tree("S").await;
     holder.signal(Signal::STOP);
-    site.wait_for_tree("T").await;
+    fixture.wait_for_tree("T").await;
     holder.signal(Signal::CONT);
-    site.wait_for_tree("S").await;
+    fixture.wait_for_tree("S").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_stays_suspended_at_a_terminal_is_killed_when_its_lease_runs_out() {
-    let site = Site::new();
-    let mut terminal = site.lock_at_terminal("--ttl 3", TREE);
-    site.wait_for_tree("S").await;
+async fn a_job_that_stays_suspended_at_a_terminal_is_killed_when_its_lease_expires() {
+    let fixture = LockFixture::new();
+    let mut terminal = fixture.lock_at_terminal("--ttl 3", TREE);
+    fixture.wait_for_tree("S").await;
     terminal.press("\x1a");
-    site.wait_for_tree("Z").await;
+    fixture.wait_for_tree("Z").await;
     terminal.press("fg; echo $? >status\n");
-    assert_eq!(site.line("status").await, "1");
+    assert_eq!(fixture.line("status").await, "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn at_a_terminal_a_revoked_lease_kills_the_whole_tree() {
-    let site = Site::new();
-    let _terminal = site.lock_at_terminal("--ttl 600", TREE);
-    site.wait_for_tree("S").await;
-    site.client.leases().revoke(site.keys().await[0].lease).await.expect("the node serves");
-    site.wait_for_tree("Z").await;
+    let fixture = LockFixture::new();
+    let _terminal = fixture.lock_at_terminal("--ttl 600", TREE);
+    fixture.wait_for_tree("S").await;
+    fixture.client.leases().revoke(fixture.keys().await[0].lease).await.expect("the node serves");
+    fixture.wait_for_tree("Z").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prompt_reads_the_terminal_although_the_input_is_redirected() {
-    let site = Site::new();
+    let fixture = LockFixture::new();
     let script = "echo >asked; read -r word </dev/tty; echo $word >answer";
-    let mut terminal = site.lock_at_terminal("--ttl 600 </dev/null", script);
-    site.line("asked").await;
+    let mut terminal = fixture.lock_at_terminal("--ttl 600 </dev/null", script);
+    fixture.line("asked").await;
     terminal.press("yes\n");
-    assert_eq!(site.line("answer").await, "yes");
-    site.wait_for_keys(0).await;
+    assert_eq!(fixture.line("answer").await, "yes");
+    fixture.wait_for_keys(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ctrl_c_runs_a_trap_once_and_leaves_nothing() {
-    let site = Site::new();
+    let fixture = LockFixture::new();
     // Background processes of a script ignore SIGINT.
     let script = format!("trap 'sleep 0.5; echo done >>trapped' INT; {TREE}");
-    let mut terminal = site.lock_at_terminal("--ttl 600 --grace 5", &script);
-    site.wait_for_tree("S").await;
+    let mut terminal = fixture.lock_at_terminal("--ttl 600 --grace 5", &script);
+    fixture.wait_for_tree("S").await;
     terminal.press("\x03");
-    site.wait_for_keys(0).await;
-    site.wait_for_tree("Z").await;
-    assert_eq!(site.line("trapped").await, "done");
+    fixture.wait_for_keys(0).await;
+    fixture.wait_for_tree("Z").await;
+    assert_eq!(fixture.line("trapped").await, "done");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signal_is_forwarded_and_the_lock_is_held_until_the_trap_has_run() {
     for signal in [Signal::TERM, Signal::HUP] {
-        let site = Site::new();
+        let fixture = LockFixture::new();
         let script = format!("trap 'echo >trapped; read -r word; exit 7' TERM HUP; {TREE}");
-        let mut holder = site.lock(&["--ttl", "600", "--grace", "600"], &script);
-        site.wait_for_tree("S").await;
+        let mut holder = fixture.lock(&["--ttl", "600", "--grace", "600"], &script);
+        fixture.wait_for_tree("S").await;
         holder.signal(signal);
-        site.line("trapped").await;
-        assert_eq!(site.keys().await.len(), 1);
+        fixture.line("trapped").await;
+        assert_eq!(fixture.keys().await.len(), 1);
         holder.press("\n");
         assert_eq!(holder.exit().await.code(), Some(7));
-        assert_eq!(site.keys().await, []);
+        assert_eq!(fixture.keys().await, []);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tree_that_ignores_the_signal_is_killed_after_the_grace_period() {
-    let site = Site::new();
-    let mut holder = site.lock(&["--grace", "1"], &format!("trap '' TERM; {TREE}"));
-    site.wait_for_tree("S").await;
+    let fixture = LockFixture::new();
+    let mut holder = fixture.lock(&["--grace", "1"], &format!("trap '' TERM; {TREE}"));
+    fixture.wait_for_tree("S").await;
     holder.signal(Signal::TERM);
     assert_eq!(holder.exit().await.code(), Some(1));
-    site.wait_for_tree("Z").await;
+    fixture.wait_for_tree("Z").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nohup_protects_the_holder_and_its_command() {
-    let site = Site::new();
+    let fixture = LockFixture::new();
     let script = "kill -HUP $$; echo >ready; read -r word; exit 7";
     let mut holder =
-        site.program("nohup", &["chainfire", "lock", "jobs", "--", "sh", "-c", script]);
-    site.line("ready").await;
+        fixture.program("nohup", &["chainfire", "lock", "jobs", "--", "sh", "-c", script]);
+    fixture.line("ready").await;
     holder.signal(Signal::HUP);
     holder.press("\n");
     assert_eq!(holder.exit().await.code(), Some(7));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_gives_up_has_removed_its_key_when_it_exits() {
-    let site = Site::new();
-    let lock = site.client.lock("jobs").ttl(LONG).await.expect("nobody holds it");
-    let endpoints = site.cluster.endpoints();
+async fn a_command_that_gives_up_removes_its_key_before_it_exits() {
+    let fixture = LockFixture::new();
+    let lock = fixture.client.lock("jobs").ttl(LONG).await.expect("the lock is free");
+    let endpoints = fixture.cluster.endpoints();
     let late =
         chainfire(&["--endpoints", &endpoints, "lock", "jobs", "--ttl", "600", "--wait", "1"]);
     let error = String::from_utf8_lossy(&late.stderr);
     assert_eq!(late.status.code(), Some(1));
     assert!(error.contains("not acquired within 1s") && !error.contains("--timeout"), "{error}");
-    assert_eq!(site.keys().await.len(), 1);
+    assert_eq!(fixture.keys().await.len(), 1);
     for arguments in [&["lock", "jobs"][..], &["elect", "jobs", "me"]] {
-        let mut waiter = site.start(command(&[arguments, &["--ttl", "600"]].concat()));
-        site.wait_for_keys(2).await;
+        let mut waiter = fixture.start(command(&[arguments, &["--ttl", "600"]].concat()));
+        fixture.wait_for_keys(2).await;
         waiter.signal(Signal::TERM);
         assert_eq!(waiter.exit().await.signal(), Some(Signal::TERM.as_raw()));
-        assert_eq!(site.keys().await.len(), 1);
+        assert_eq!(fixture.keys().await.len(), 1);
     }
     lock.release().await.expect("the node serves");
-    let mut holder = site.start(command(&["lock", "jobs", "--ttl", "600", "--", "./missing"]));
+    let mut holder = fixture.start(command(&["lock", "jobs", "--ttl", "600", "--", "./missing"]));
     assert_eq!(holder.exit().await.code(), Some(1));
-    assert_eq!(site.keys().await, []);
+    assert_eq!(fixture.keys().await, []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fenced_write_of_the_manual_succeeds_only_under_the_lock() {
-    let site = Site::new();
+    let fixture = LockFixture::new();
     let page = include_str!("../../docs/locks.md");
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
-    std::fs::write(site.cluster.directory().join("publish.sh"), script.expect("an example"))
+    std::fs::write(fixture.cluster.directory().join("publish.sh"), script.expect("an example"))
         .expect("written");
     let line = "chainfire lock jobs -- sh -c 'sh publish.sh first; export -p | grep _LOCK_ >stale' \
                 && . ./stale && sh publish.sh late";
-    site.program("sh", &["-c", line]).exit().await;
-    site.line("stale").await;
-    let report = site.client.get("report").await.expect("the node serves");
+    fixture.program("sh", &["-c", line]).exit().await;
+    fixture.line("stale").await;
+    let report = fixture.client.get("report").await.expect("the node serves");
     assert_eq!(report.expect("it was written").value, "first");
 }

@@ -17,7 +17,7 @@ use tonic_prost::ProstCodec;
 
 use crate::cluster::harness::{Node, root_credentials};
 
-/// One connection, logged in as root.
+/// A connection, and the headers that are sent with each call.
 #[derive(Clone)]
 pub struct Etcd {
     grpc: Grpc<Transport>,
@@ -58,7 +58,7 @@ impl Etcd {
         Self { grpc: grpc.max_decoding_message_size(usize::MAX), headers: vec![] }
     }
 
-    /// The same connection, logged in as somebody else.
+    /// Returns the same connection, logged in as another user.
     pub async fn log_in(&self, name: &str, password: &str) -> Self {
         let etcd = Self { grpc: self.grpc.clone(), headers: vec![] };
         let login = AuthenticateRequest { name: name.into(), password: password.into() };

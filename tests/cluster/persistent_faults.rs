@@ -1,4 +1,4 @@
-//! Faults that do not heal: a healthy majority keeps serving, and what can catch up does.
+//! Persistent faults: a healthy majority keeps serving, and every member that can catch up does.
 
 use std::fs;
 use std::time::Duration;
@@ -8,23 +8,23 @@ use chainfire::wait::{WAIT_MAX, eventually};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::cluster::distances::behind_proxies;
 use crate::cluster::harness::{Cluster, Holds, Link, dump};
 use crate::cluster::join::{metric, put_all};
+use crate::cluster::slow_links::behind_proxies;
 
-/// Overwrites one key with `bytes` of random values in all.
+/// Overwrites one key with random values, `bytes` in total.
 async fn overwrite(cluster: &Cluster, bytes: usize) {
     let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
     let mut value = vec![0; 64 << 10];
     for _ in 0..bytes / value.len() {
         random.fill_bytes(&mut value);
-        client.put("key", value.clone()).await.expect("history gives way");
+        client.put("key", value.clone()).await.expect("compaction frees space");
     }
     assert_eq!(client.get("key").await.expect("read").expect("put").value, value);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn history_gives_way_to_the_quota_of_the_leader_or_of_one_follower() {
+async fn history_is_compacted_to_fit_the_quota_of_the_leader_or_of_one_follower() {
     for limited in [0, 1] {
         let mut cluster = Cluster::new(3);
         cluster.nodes[limited].set_config("[storage]\nquota_bytes = 16777216\n");
@@ -33,16 +33,18 @@ async fn history_gives_way_to_the_quota_of_the_leader_or_of_one_follower() {
         eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
             .await;
         overwrite(&cluster, 48 << 20).await;
-        assert!(cluster.status_of(limited).await.expect("it runs").compact_revision > 0);
+        assert!(
+            cluster.status_of(limited).await.expect("the process is running").compact_revision > 0
+        );
     }
 }
 
-/// Starts three members. The first leads, and can be stopped at its crash points.
+/// Starts three members. The first leads, and can be held at its failpoints.
 #[cfg(debug_assertions)]
 async fn led_by_a_node_with_holds() -> (Cluster, Holds) {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[0]);
+    holds.attach(&mut cluster.nodes[0]);
     cluster.start_all();
     let client = cluster.client();
     eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
@@ -52,28 +54,28 @@ async fn led_by_a_node_with_holds() -> (Cluster, Holds) {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_log_or_apply_hangs_hands_over() {
-    for place in ["log.before_commit", "state.apply"] {
+async fn a_leader_whose_log_or_apply_hangs_transfers_leadership() {
+    for point in ["log.before_commit", "state.apply"] {
         let (cluster, holds) = led_by_a_node_with_holds().await;
-        holds.hold(place);
+        holds.hold(point);
         let follower = cluster.client_of(1);
-        follower.put("during", place).timeout(Duration::from_secs(30)).await.expect("put");
+        follower.put("during", point).timeout(Duration::from_secs(30)).await.expect("put");
         eventually("another member leads", async || {
             cluster.status_of(1).await?.leader_id.filter(|id| *id != 1)
         })
         .await;
-        follower.put("after", place).await.expect("put");
-        holds.release(place);
+        follower.put("after", point).await.expect("put");
+        holds.release(point);
         cluster.wait_converged().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_slept_through_changes_elect_a_member_they_do_not_know() {
+async fn members_that_missed_membership_changes_elect_a_member_they_do_not_know() {
     let mut cluster = Cluster::start(3);
     let (client, learner) = (cluster.client(), cluster.join("n4"));
     eventually("a demotion", async || client.cluster().demote("n4").await.ok()).await;
-    eventually("n4 knows", async || {
+    eventually("n4 has applied the demotion", async || {
         let members = cluster.client_of(learner).cluster().members().await.ok()?;
         members.iter().any(|member| member.role == MemberRole::Learner).then_some(())
     })
@@ -88,7 +90,7 @@ async fn members_that_slept_through_changes_elect_a_member_they_do_not_know() {
     cluster.client_of(newcomer).put("before", "1").await.expect("put");
     cluster.nodes[1].kill();
     cluster.nodes[0].kill();
-    // The learner first, so that it is there to say "unknown".
+    // Start the learner first, so that it can respond that it does not know the candidate.
     cluster.nodes[learner].start();
     cluster.nodes[learner].wait_logged("peer is unreachable").await;
     cluster.nodes[2].start();
@@ -105,9 +107,9 @@ async fn a_damaged_snapshot_file_stops_neither_a_follower_nor_a_new_member() {
     cluster.start_all();
     let client = cluster.client();
     let damage = async |cluster: &Cluster| {
-        for (place, node) in cluster.nodes.iter().enumerate().filter(|(_, node)| node.is_running())
+        for (index, node) in cluster.nodes.iter().enumerate().filter(|(_, node)| node.is_running())
         {
-            let snapshot = cluster.client_of(place);
+            let snapshot = cluster.client_of(index);
             eventually("a snapshot", async || snapshot.snapshot().open().await.ok()).await;
             for file in fs::read_dir(node.data_dir.join("snapshots")).expect("listed").flatten() {
                 let Ok(mut bytes) = fs::read(file.path()) else { continue };
@@ -137,7 +139,7 @@ async fn a_damaged_snapshot_file_stops_neither_a_follower_nor_a_new_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_behind_a_thin_link_catches_up() {
+async fn a_follower_behind_a_low_bandwidth_link_catches_up() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
@@ -167,7 +169,7 @@ async fn a_member_that_was_removed_while_it_was_damaged_ends_its_repair() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_and_defragments_within_16_gib_of_address_space() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = Cluster::single_node();
     let client = cluster.client();
     put_all(&client, 16, 64 << 10).await;
     let joining = cluster.add_joining("n2");
@@ -180,13 +182,13 @@ async fn a_node_joins_and_defragments_within_16_gib_of_address_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_removed_while_it_heard_nothing_exits() {
+async fn a_leader_that_was_removed_while_partitioned_exits() {
     let (mut cluster, proxies) = behind_proxies(Link::Open).await;
     let old = cluster.leader().await;
     cluster.nodes[old].pause();
     proxies[old].set(Link::Cut);
     let (client, name) = (cluster.client_of((old + 1) % 3), cluster.nodes[old].name.clone());
-    eventually("it is removed", async || {
+    eventually("the old leader is removed", async || {
         let _unknown = client.cluster().remove(&name).await;
         (client.cluster().members().await.ok()?.len() == 2).then_some(())
     })
@@ -217,27 +219,27 @@ async fn a_removed_node_that_does_not_know_the_leader_exits() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
+async fn a_leader_whose_log_hangs_transfers_leadership_when_nothing_commits_without_it() {
     let (mut cluster, holds) = led_by_a_node_with_holds().await;
     cluster.wait_converged().await;
-    let term = cluster.status_of(1).await.expect("it answers").term;
+    let term = cluster.status_of(1).await.expect("the node responds").term;
     cluster.nodes[2].kill();
     holds.hold("log.before_commit");
     let follower = cluster.client_of(1);
     let put = follower.put("during", "x").timeout(Duration::from_secs(60));
-    let handed_over = async {
+    let transferred = async {
         cluster.nodes[0].wait_logged("storage is stalled").await;
-        // n2 has stood for election. With n3 down it needs the vote of n1, and so its disk.
+        // n2 has started an election. With n3 down it needs n1's vote, which n1 must write to disk.
         eventually("n2 is in a later term", async || {
             cluster.status_of(1).await.filter(|status| status.term > term)
         })
         .await;
         holds.release("log.before_commit");
     };
-    tokio::join!(put.into_future(), handed_over).0.expect("put");
+    tokio::join!(put.into_future(), transferred).0.expect("put");
     assert_eq!(cluster.leader().await, 1, "n2 has taken over");
     let found = cluster.client_of(0).get("during").await.expect("read");
-    assert_eq!(found.expect("it is there").value, "x");
+    assert_eq!(found.expect("it exists").value, "x");
 }
 
 #[cfg(debug_assertions)]
@@ -251,7 +253,7 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     let mut watch = follower.watch(chainfire::types::KeyRange::single("key")).await.expect("watch");
     holds.hold("log.before_commit");
     let mut written = vec![];
-    // So few entries that one append carries them all.
+    // Write so few entries that one append carries them all.
     let mut write = async || {
         written.push(leader.put("key", "x").await.expect("put").revision);
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -274,7 +276,7 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     let mut seen = vec![];
     while seen.len() < written.len() {
         let changes = tokio::time::timeout(WAIT_MAX, watch.next()).await;
-        let events = changes.expect("in time").expect("it resumes").events;
+        let events = changes.expect("in time").expect("the watch resumes").events;
         seen.extend(events.iter().map(|event| event.kv.mod_revision));
     }
     assert_eq!(seen, written);

@@ -1,4 +1,4 @@
-//! Imports that are told to finish while the source still changes.
+//! Imports that are asked to finish while the source is still being written to.
 
 use std::process::{Output, Stdio};
 
@@ -13,7 +13,7 @@ use crate::cluster::harness::{Cluster, Load, command, free_address, root_credent
 async fn follow(from: &Cluster, to: &Cluster, after: impl AsyncFnOnce(Client)) -> Output {
     let root = root_credentials();
     let login = format!("{}:{}", root.access_key_id, root.secret_access_key.expose());
-    let url = format!("http://{}", from.nodes[0].etcd.expect("it was given one"));
+    let url = format!("http://{}", from.nodes[0].etcd.expect("the etcd listener is enabled"));
     let arguments = ["--endpoints", &to.endpoints(), "import", "--from-etcd", &url];
     let mut import = Command::from(command(&arguments))
         .args(["--etcd-user", &login, "--prefix", "app", "--follow"])
@@ -27,11 +27,11 @@ async fn follow(from: &Cluster, to: &Cluster, after: impl AsyncFnOnce(Client)) -
         while !lines.next_line().await.expect("read").expect(text).contains(text) {}
     };
     wait_for("copying changes").await;
-    let pid = import.id().expect("it runs").to_string();
+    let pid = import.id().expect("the process is running").to_string();
     assert!(Command::new("kill").args(["-INT", &pid]).status().await.expect("kill").success());
     wait_for("changes up to revision").await;
     after(from.client()).await;
-    import.wait_with_output().await.expect("it ends")
+    import.wait_with_output().await.expect("the command exits")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,7 +39,7 @@ async fn an_import_fails_while_a_writer_runs_and_succeeds_once_it_has_stopped() 
     let mut from = Cluster::new(1);
     from.nodes[0].etcd = Some(free_address());
     from.start_all();
-    let (to, client) = (Cluster::of_one(), from.client());
+    let (to, client) = (Cluster::single_node(), from.client());
     let lease = client.leases().grant(TTL).await.expect("granted").id;
     client.put("app/leased", "").lease(lease).await.expect("put");
 
@@ -52,7 +52,7 @@ async fn an_import_fails_while_a_writer_runs_and_succeeds_once_it_has_stopped() 
         "{failed:?}"
     );
 
-    // Neither the end of a lease nor a write outside the prefix is lost.
+    // Neither a revoked lease nor a write outside the prefix counts as a lost write.
     let harmless = async |client: Client| {
         client.leases().revoke(lease).await.expect("revoked");
         client.put("other", "").await.expect("put");
