@@ -1,5 +1,5 @@
-//! What clients see of a whole node through its port: every call, every check at the door, and
-//! how the node takes bad company.
+//! A whole node as seen through its client listener: the calls, request validation, and malformed
+//! connections.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,14 +34,15 @@ async fn start_node(directory: &Path) -> Node {
     node
 }
 
-/// Signs with the key that the node has made for its first user.
+/// Returns options that sign with the root credentials that the node created.
 fn signed_by_root(directory: &Path) -> ConnectOptions {
-    let credentials = Credentials::load(&directory.join(ROOT_CREDENTIALS_FILE)).expect("made");
+    let credentials =
+        Credentials::load(&directory.join(ROOT_CREDENTIALS_FILE)).expect("the credentials exist");
     let signer = Arc::new(credentials.signer(CLIENT_SERVICE));
     ConnectOptions { credentials: Some(signer), ..ConnectOptions::default() }
 }
 
-/// The name of a write of client 7.
+/// Returns the request ID of a write by client 7.
 fn request_id(sequence: u64, lowest_unanswered: u64) -> RequestId {
     let client = ClientId(7);
     RequestId { client, sequence, lowest_unanswered, begun_ms: 0, window_ms: 0 }
@@ -53,7 +54,7 @@ impl Store {
         let node = start_node(directory.path()).await;
         let address = node.client_addr().to_string();
         let options = signed_by_root(directory.path());
-        let connection = connect_store(&address, &options).await.expect("let in");
+        let connection = connect_store(&address, &options).await.expect("connected");
         Self { node, connection, sequence: 0, directory }
     }
 
@@ -63,7 +64,7 @@ impl Store {
         let request_id = request_id(sequence, sequence);
         let request = WriteRequest { request_id, operation };
         let call = self.connection.client.write(call_context(WAIT_MAX), request);
-        soon(call).await.expect("an answer")
+        soon(call).await.expect("a response")
     }
 
     async fn put(&mut self, key: &str, value: impl Into<Bytes>) -> u64 {
@@ -80,7 +81,7 @@ impl Store {
         request: RangeRequest,
     ) -> Result<chainfire::types::RangeResponse, RequestError> {
         let call = self.connection.client.range(call_context(WAIT_MAX), request);
-        soon(call).await.expect("an answer")
+        soon(call).await.expect("a response")
     }
 
     async fn read_txn(
@@ -88,7 +89,7 @@ impl Store {
         request: TxnRequest,
     ) -> Result<chainfire::types::TxnResponse, RequestError> {
         let call = self.connection.client.read_txn(call_context(WAIT_MAX), request, false);
-        soon(call).await.expect("an answer")
+        soon(call).await.expect("a response")
     }
 }
 
@@ -97,7 +98,7 @@ fn single(key: &'static str) -> RangeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_put_is_read_and_what_was_deleted_is_not() {
+async fn reads_reflect_puts_and_deletes() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
     let read = store.range(single("a")).await.expect("read");
@@ -116,25 +117,25 @@ async fn what_was_put_is_read_and_what_was_deleted_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_over_another_connection_gets_the_first_answer() {
+async fn a_retry_over_another_connection_gets_the_first_response() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
     store.sequence -= 1;
     let address = store.node.client_addr().to_string();
     let options = signed_by_root(store.directory.path());
-    store.connection = connect_store(&address, &options).await.expect("let in");
+    store.connection = connect_store(&address, &options).await.expect("connected");
     assert_eq!(store.put("a", "1").await, revision);
     assert_eq!(store.put("a", "1").await, revision + 1);
     store.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_range_is_answered_in_pages_of_bounded_size_at_one_revision() {
+async fn a_long_range_is_returned_in_bounded_pages_at_one_revision() {
     let mut store = Store::start().await;
     for key in 0..6 {
         store.put(&format!("k{key}"), vec![key; 1_000_000]).await;
     }
-    // As many at once as anybody likes.
+    // Many large reads can run concurrently.
     let all = || RangeRequest::new(KeyRange::prefix("k"));
     let reads = (0..40).map(|_| store.range(all()));
     for first in futures_util::future::join_all(reads).await {
@@ -162,7 +163,7 @@ async fn a_long_range_is_answered_in_pages_of_bounded_size_at_one_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_only_reads_needs_no_log_and_one_that_writes_is_sent_back() {
+async fn read_txn_bypasses_the_log_and_rejects_writes() {
     let mut store = Store::start().await;
     store.put("a", "1").await;
     let compares = vec![Compare {
@@ -185,7 +186,7 @@ async fn a_transaction_that_only_reads_needs_no_log_and_one_that_writes_is_sent_
     let after = store.connection.client.status(call_context(WAIT_MAX)).await;
     let index = |status: Result<Result<chainfire::types::NodeStatus, _>, _>| {
         status
-            .expect("an answer")
+            .expect("a response")
             .map_err(|error: RequestError| error)
             .expect("status")
             .last_log_index
@@ -201,7 +202,7 @@ async fn a_transaction_that_only_reads_needs_no_log_and_one_that_writes_is_sent_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nonsense_is_refused_at_the_door_by_name() {
+async fn an_invalid_request_gets_a_specific_error() {
     let mut store = Store::start().await;
     let put =
         |key: Vec<u8>| Operation::Put(PutRequest { key: key.into(), ..PutRequest::default() });
@@ -227,31 +228,31 @@ async fn nonsense_is_refused_at_the_door_by_name() {
         address: PeerAddress { name: "evil".into(), peer_addr: "127.0.0.1:1".into() },
         client_addr: "127.0.0.1:2".into(),
     };
-    let error = store.write(register).await.expect_err("not a client's business");
+    let error = store.write(register).await.expect_err("clients cannot register members");
     assert!(matches!(error, RequestError::Invalid { .. }), "{error}");
     let request_id = request_id(1, 2);
     let request = WriteRequest { request_id, operation: put(b"k".to_vec()) };
     let response = store.connection.client.write(call_context(WAIT_MAX), request).await;
-    let error = response.expect("an answer").expect_err("a broken id");
+    let error = response.expect("a response").expect_err("an invalid request ID");
     assert!(matches!(error, RequestError::Invalid { .. }), "{error}");
     let future = RangeRequest { revision: 1_000, ..single("k") };
-    let error = store.range(future).await.expect_err("not yet");
+    let error = store.range(future).await.expect_err("a future revision");
     assert!(matches!(error, RequestError::Operation(OperationError::FutureRevision { .. })));
     store.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_says_who_it_is_and_who_is_a_member() {
+async fn a_node_reports_its_status_and_the_members() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
     let client = &store.connection.client;
-    let status = client.status(call_context(WAIT_MAX)).await.expect("an answer").expect("status");
+    let status = client.status(call_context(WAIT_MAX)).await.expect("a response").expect("status");
     assert_eq!(status.cluster_id, store.connection.identity.cluster_id);
     assert_eq!(status.node_id, store.connection.identity.node_id);
     assert_eq!((status.role, status.leader_id), (NodeRole::Leader, Some(status.node_id)));
     assert!(status.revision >= revision);
     let members =
-        client.members(call_context(WAIT_MAX)).await.expect("an answer").expect("members");
+        client.members(call_context(WAIT_MAX)).await.expect("a response").expect("members");
     assert_eq!(members.len(), 1);
     assert_eq!((members[0].id, members[0].role), (status.node_id, MemberRole::Voter));
     store.node.shutdown().await;
@@ -269,8 +270,8 @@ async fn the_status_is_never_older_than_an_acknowledged_write() {
             let value = Bytes::from(vec![0; 40_000]);
             let put = PutRequest { key: "a".into(), value, ..PutRequest::default() };
             let request = WriteRequest { request_id, operation: Operation::Put(put) };
-            let written = client.write(call_context(WAIT_MAX), request).await.expect("an answer");
-            let status = client.status(call_context(WAIT_MAX)).await.expect("an answer");
+            let written = client.write(call_context(WAIT_MAX), request).await.expect("a response");
+            let status = client.status(call_context(WAIT_MAX)).await.expect("a response");
             assert!(status.expect("status").revision >= written.expect("written").revision());
         }
     });
@@ -279,10 +280,10 @@ async fn the_status_is_never_older_than_an_acknowledged_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_company_on_every_port_disturbs_nobody() {
+async fn malformed_connections_do_not_disturb_other_clients() {
     let mut store = Store::start().await;
     let ports = [store.node.client_addr(), store.node.peer_addr()];
-    let mut company = Vec::new();
+    let mut connections = Vec::new();
     for round in 0..20_u8 {
         for port in ports {
             let mut stream = TcpStream::connect(port).await.expect("listening");
@@ -293,14 +294,14 @@ async fn bad_company_on_every_port_disturbs_nobody() {
                 _ => b"\x93CHFIRE\n\x00\x01\x00\x02\x00\x00\xff\xff\xff\xff".to_vec(),
             };
             stream.write_all(&bytes).await.expect("sent");
-            company.push((bytes.is_empty(), stream));
+            connections.push((bytes.is_empty(), stream));
         }
         store.put("a", "1").await;
         store.range(single("a")).await.expect("read");
     }
-    for (silent, stream) in &mut company {
+    for (silent, stream) in &mut connections {
         if !*silent {
-            // Closed, be it by a reset.
+            // The node closes the connection, possibly with a reset.
             let _ = soon(stream.read_to_end(&mut Vec::new())).await;
         }
     }

@@ -1,4 +1,4 @@
-//! What must be let in.
+//! Requests that the verifier must accept.
 
 use crate::auth::support::{Draft, HOST, KEY, NOW, Node, at, presigned};
 
@@ -9,7 +9,7 @@ fn put() -> Draft {
 }
 
 #[test]
-fn a_signed_request_is_its_principals_and_says_what_was_signed() {
+fn a_verified_request_has_its_principal_and_its_signed_parts() {
     let verified = Node::new().verify(&put().sign()).unwrap();
     assert_eq!(verified.by().principal().0, "root");
     assert_eq!(verified.by().access_key_id(), KEY);
@@ -21,7 +21,7 @@ fn a_signed_request_is_its_principals_and_says_what_was_signed() {
 }
 
 #[test]
-fn skew_up_to_fifteen_minutes_on_either_side() {
+fn clock_skew_of_up_to_fifteen_minutes_is_accepted_in_both_directions() {
     let node = Node::new();
     for date in [NOW - 900, NOW - 899, NOW, NOW + 899, NOW + 900] {
         assert_eq!(node.code(&put().dated(date).sign()), "ok");
@@ -29,7 +29,7 @@ fn skew_up_to_fifteen_minutes_on_either_side() {
 }
 
 #[test]
-fn across_midnight_in_both_directions() {
+fn clock_skew_across_midnight_is_accepted_in_both_directions() {
     let midnight = NOW / DAY * DAY + DAY;
     for (date, now) in [(midnight - 60, midnight + 60), (midnight + 60, midnight - 60)] {
         let node = Node { now, ..Node::new() };
@@ -38,14 +38,14 @@ fn across_midnight_in_both_directions() {
 }
 
 #[test]
-fn every_advertised_host_with_its_port() {
+fn every_advertised_host_and_port_is_accepted() {
     for host in [HOST, "localhost:4603"] {
         assert_eq!(Node::new().code(&put().header("host", host).sign()), "ok");
     }
 }
 
 #[test]
-fn with_a_signed_hash_an_unsigned_hash_and_without_one() {
+fn the_payload_hash_header_may_be_signed_unsigned_or_absent() {
     let node = Node::new();
     assert_eq!(node.code(&put().sign()), "ok");
     assert_eq!(node.code(&put().hashed().sign()), "ok");
@@ -54,13 +54,13 @@ fn with_a_signed_hash_an_unsigned_hash_and_without_one() {
 }
 
 #[test]
-fn headers_that_others_add_on_the_way_may_be_unsigned() {
+fn headers_that_a_proxy_adds_may_be_unsigned() {
     let request = put().sign().add("user-agent", "curl/8").add("accept", "*/*");
     assert_eq!(Node::new().code(&request.add("x-forwarded-host", "elsewhere")), "ok");
 }
 
 #[test]
-fn names_of_headers_in_upper_case_on_the_wire() {
+fn header_names_may_be_upper_case_on_the_wire() {
     let mut request = put().sign();
     for (name, _) in &mut request.headers {
         *name = name.to_uppercase();
@@ -69,7 +69,7 @@ fn names_of_headers_in_upper_case_on_the_wire() {
 }
 
 #[test]
-fn a_presigned_url_until_it_expires() {
+fn a_presigned_url_is_accepted_until_it_expires() {
     for (date, expires, now) in [
         (NOW, 1, NOW + 1),
         (NOW, 604_800, NOW + 604_800),
@@ -84,7 +84,7 @@ fn a_presigned_url_until_it_expires() {
 }
 
 #[test]
-fn the_same_write_with_a_fresh_nonce_under_another_signature() {
+fn a_new_nonce_gives_the_same_write_a_new_signature() {
     let node = Node::new();
     let signature = |nonce: &str| {
         let draft = put().header("x-chainfire-nonce", nonce);
@@ -97,8 +97,8 @@ fn the_same_write_with_a_fresh_nonce_under_another_signature() {
 }
 
 #[test]
-fn two_keys_of_one_user_while_they_are_rotated_under_load() {
-    let (mut node, mut good) = (Node::new(), 0);
+fn both_keys_of_a_user_are_accepted_during_a_rotation() {
+    let (mut node, mut accepted) = (Node::new(), 0);
     let signed = |key: &str, secret: &str, date| {
         Draft { key: key.to_owned(), secret: secret.to_owned(), ..put().dated(date) }.sign()
     };
@@ -111,7 +111,7 @@ fn two_keys_of_one_user_while_they_are_rotated_under_load() {
         for request in 0..50 {
             let (id, secret) = if request % 2 == 0 { &current } else { &next };
             assert_eq!(node.code(&signed(id, secret, NOW + round)), "ok");
-            good += 1;
+            accepted += 1;
         }
         node.keys.0.remove(&current.0);
         node.cache.forget(&node.keys);
@@ -119,8 +119,8 @@ fn two_keys_of_one_user_while_they_are_rotated_under_load() {
         assert_eq!(node.code(&retired), "SignatureDoesNotMatch");
         current = next;
     }
-    assert_eq!(good, 1_000);
-    // One id that is given a new secret: the old one stops with it.
+    assert_eq!(accepted, 1_000);
+    // When an access key gets a new secret, the old secret stops working.
     node.keys.0.insert(current.0.clone(), (2, "another".to_owned()));
     assert_eq!(node.code(&signed(&current.0, &current.1, NOW)), "SignatureDoesNotMatch");
     assert_eq!(node.code(&signed(&current.0, "another", NOW)), "ok");

@@ -1,4 +1,5 @@
-//! One request has one signature, however often and in whatever order it is signed.
+//! The signature of a request is deterministic, and independent of the order of its headers and
+//! query parameters.
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};

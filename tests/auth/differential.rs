@@ -1,5 +1,5 @@
-//! Random requests against an independent implementation, the crate `aws-sigv4`: what it signs must
-//! verify here, and our signature of the same request must be its own, by header and by query.
+//! Compares random requests with an independent implementation, the `aws-sigv4` crate. Its
+//! signatures must verify here and must equal ours, both in the header and in the query.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -23,7 +23,7 @@ fn bytes(rng: &mut SmallRng, max: usize) -> Vec<u8> {
     (0..length).map(|_| rng.random_range(1..=127_u8)).collect()
 }
 
-/// Text of any alphabet: the other side takes values as UTF-8.
+/// Returns random Unicode text. `aws-sigv4` accepts only UTF-8 values.
 fn text(rng: &mut SmallRng) -> String {
     let mut text = String::from_utf8(bytes(rng, 8)).unwrap();
     if rng.random_bool(0.3) {
@@ -72,14 +72,14 @@ fn draft(rng: &mut SmallRng, presign: bool) -> (Draft, Vec<u8>, Vec<(String, Str
     for n in 0..rng.random_range(0..3) {
         let value: String =
             (0..rng.random_range(1..20)).map(|_| rng.random_range(' '..='~')).collect();
-        // A client sends no blanks around a value.
+        // Clients send no whitespace around a header value.
         draft = if presign { draft } else { draft.header(&format!("h-{n}"), value.trim()) };
     }
     (draft, path, query)
 }
 
-/// The same request as the other side signs it.
-fn signed_by_the_crate(draft: &Draft, presign: bool) -> (Request, String) {
+/// Signs the request with `aws-sigv4`.
+fn sign_with_aws_sigv4(draft: &Draft, presign: bool) -> (Request, String) {
     let mut settings = SigningSettings::default();
     settings.percent_encoding_mode = PercentEncodingMode::Single;
     settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
@@ -129,7 +129,7 @@ fn a_hundred_thousand_random_requests_agree_with_aws_sigv4() {
     for number in 0..REQUESTS {
         let presign = number % 4 == 0;
         let (draft, path, query) = draft(&mut rng, presign);
-        let (theirs, signature) = signed_by_the_crate(&draft, presign);
+        let (theirs, signature) = sign_with_aws_sigv4(&draft, presign);
         let verified = node.verify(&theirs).unwrap_or_else(|error| panic!("{error}: {theirs:?}"));
         assert_eq!(verified.target().path(), path);
         for (name, value) in &query {

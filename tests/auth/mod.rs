@@ -1,5 +1,5 @@
-//! Signatures: published vectors, an independent implementation, and every way a request can be
-//! wrong.
+//! Request signatures: published vectors, comparison with an independent implementation, and
+//! invalid requests.
 
 mod accepted;
 mod determinism;

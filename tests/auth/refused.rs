@@ -1,4 +1,4 @@
-//! What must be refused, and under which name.
+//! Requests that the verifier must reject, and the error code for each.
 
 use chainfire::auth::AuthError;
 
@@ -14,7 +14,7 @@ fn put() -> Draft {
         .header("content-type", "application/octet-stream")
 }
 
-fn refused(cases: Vec<(&str, Request, &str)>) {
+fn assert_rejected(cases: Vec<(&str, Request, &str)>) {
     let node = Node::new();
     assert_eq!(node.code(&put().sign()), "ok");
     for (name, request, code) in cases {
@@ -23,7 +23,7 @@ fn refused(cases: Vec<(&str, Request, &str)>) {
 }
 
 #[test]
-fn a_request_of_which_anything_signed_was_changed() {
+fn a_change_to_any_signed_part_is_rejected() {
     let signed = || put().sign();
     let mut method = signed();
     method.method = "DELETE".to_owned();
@@ -31,7 +31,7 @@ fn a_request_of_which_anything_signed_was_changed() {
     *header.header("content-type") = "text/plain".to_owned();
     let mut date = signed();
     *date.header("x-amz-date") = at(NOW + 1).to_string();
-    refused(vec![
+    assert_rejected(vec![
         ("method", method, NO_MATCH),
         ("path", signed().target("a%20b", "a%20c"), NO_MATCH),
         ("query", signed().target("limit=3", "limit=4"), NO_MATCH),
@@ -40,13 +40,13 @@ fn a_request_of_which_anything_signed_was_changed() {
         ("header", header, NO_MATCH),
         ("date", date, NO_MATCH),
     ]);
-    // Another encoding of the same path is the same request; a path encoded twice is another.
+    // A path that is percent-encoded twice is a different path.
     let twice = Draft { target: "/v1/keys/app/a%20b".to_owned(), ..put() }.sign();
-    refused(vec![("twice", twice.target("%20", "%2520"), NO_MATCH)]);
+    assert_rejected(vec![("twice", twice.target("%20", "%2520"), NO_MATCH)]);
 }
 
 #[test]
-fn every_bit_of_the_body_and_of_the_signature() {
+fn a_change_to_any_bit_of_the_body_or_the_signature_is_rejected() {
     let node = Node::new();
     for (draft, code) in [(put(), NO_MATCH), (put().hashed(), BODY)] {
         for bit in 0..8 * draft.body.len() {
@@ -57,13 +57,13 @@ fn every_bit_of_the_body_and_of_the_signature() {
     }
     let request = put().sign();
     let signature = request.headers.last().unwrap().1.rsplit('=').next().unwrap().to_owned();
-    for place in 0..64 {
+    for position in 0..64 {
         for digit in "0123456789abcdef".chars() {
             let mut other: Vec<char> = signature.chars().collect();
-            if other[place] == digit {
+            if other[position] == digit {
                 continue;
             }
-            other[place] = digit;
+            other[position] = digit;
             let other: String = other.into_iter().collect();
             assert_eq!(node.code(&request.clone().authorization(&signature, &other)), NO_MATCH);
         }
@@ -74,7 +74,7 @@ fn every_bit_of_the_body_and_of_the_signature() {
 }
 
 #[test]
-fn an_unknown_an_inactive_and_a_wrong_key_cannot_be_told_apart() {
+fn an_unknown_key_an_inactive_key_and_a_wrong_secret_get_the_same_error() {
     let node = Node::new();
     let of = |key: &str, secret: &str| {
         let draft = Draft { key: key.to_owned(), secret: secret.to_owned(), ..put() };
@@ -93,20 +93,20 @@ fn an_unknown_an_inactive_and_a_wrong_key_cannot_be_told_apart() {
 }
 
 #[test]
-fn headers_that_are_not_signed_not_there_or_there_twice() {
+fn unsigned_missing_and_duplicate_headers_are_rejected() {
     let only = |signed: &[&'static str]| Draft { signed: Some(signed.to_vec()), ..put() }.sign();
     let nonce = put().header("x-chainfire-nonce", "1").header("x-amz-meta", "1");
     let unsigned =
         |signed: &[&'static str]| Draft { signed: Some(signed.to_vec()), ..nonce.clone() }.sign();
-    refused(vec![
+    assert_rejected(vec![
         ("no host", only(&["x-amz-date"]), MALFORMED),
         ("no date", only(&["host"]), MALFORMED),
         ("nonce", unsigned(&["host", "x-amz-date", "x-amz-meta"]), MALFORMED),
         ("x-amz-*", unsigned(&["host", "x-amz-date", "x-chainfire-nonce"]), MALFORMED),
         ("added x-amz-*", put().sign().add("x-amz-acl", "public"), MALFORMED),
         ("added nonce", put().sign().add("X-Chainfire-Nonce", "2"), MALFORMED),
-        ("not there", put().sign().without("content-type"), MALFORMED),
-        ("date not there", put().sign().without("x-amz-date"), "IncompleteSignature"),
+        ("missing header", put().sign().without("content-type"), MALFORMED),
+        ("missing date", put().sign().without("x-amz-date"), "IncompleteSignature"),
         ("signed twice", put().sign().add("content-type", "text/plain"), MALFORMED),
         ("host twice", put().sign().add("host", "evil"), MALFORMED),
         ("Host twice", put().sign().add("Host", "evil"), MALFORMED),
@@ -132,11 +132,11 @@ fn headers_that_are_not_signed_not_there_or_there_twice() {
 }
 
 #[test]
-fn an_authorization_header_that_is_not_one() {
+fn a_malformed_authorization_header_is_rejected() {
     let signed = || put().sign();
     let credential = "20270115/chainfire/chainfire/aws4_request";
     let of = |header: &str| signed().without("authorization").add("authorization", header);
-    refused(vec![
+    assert_rejected(vec![
         ("none", signed().without("authorization"), "MissingAuthenticationToken"),
         ("two", signed().add("authorization", "Bearer x"), MALFORMED),
         ("basic", of("Basic dXNlcjpwYXNz"), MALFORMED),
@@ -146,9 +146,9 @@ fn an_authorization_header_that_is_not_one() {
         ("lower case", signed().authorization("AWS4-HMAC-SHA256", "aws4-hmac-sha256"), MALFORMED),
         ("no field", of("AWS4-HMAC-SHA256"), "IncompleteSignature"),
         ("no credential", signed().authorization("Credential=", "X="), MALFORMED),
-        ("a field more", signed().authorization(", Signature=", ", More=1, Signature="), MALFORMED),
+        ("extra field", signed().authorization(", Signature=", ", More=1, Signature="), MALFORMED),
         (
-            "a field twice",
+            "duplicate field",
             signed().authorization(", Signature=", ", SignedHeaders=host, Signature="),
             MALFORMED,
         ),
@@ -169,12 +169,12 @@ fn an_authorization_header_that_is_not_one() {
         let rest: Vec<_> =
             fields.split(", ").filter(|f| !f.starts_with(&format!("{missing}="))).collect();
         *header = format!("{algorithm} {}", rest.join(", "));
-        refused(vec![(missing, request, "IncompleteSignature")]);
+        assert_rejected(vec![(missing, request, "IncompleteSignature")]);
     }
     let region = Draft { region: "us-east-1".to_owned(), ..put() };
     let service = Draft { service: "s3".to_owned(), ..put() };
     let peer = Draft { service: "chainfire-peer".to_owned(), ..put() };
-    refused(vec![
+    assert_rejected(vec![
         ("region", region.sign(), MALFORMED),
         ("service", service.sign(), MALFORMED),
         ("peer key", peer.sign(), MALFORMED),
@@ -182,7 +182,7 @@ fn an_authorization_header_that_is_not_one() {
 }
 
 #[test]
-fn dates_and_clocks_that_are_apart() {
+fn skewed_and_malformed_dates_are_rejected() {
     for date in [NOW - 901, NOW + 901, NOW - 86_400, NOW + 86_400, 0] {
         let error = Node::new().verify(&put().dated(date).sign()).unwrap_err();
         assert_eq!(error.code(), "RequestTimeTooSkewed");
@@ -190,13 +190,13 @@ fn dates_and_clocks_that_are_apart() {
         assert!(error.to_string().contains(&skew), "{error}");
     }
     let malformed = put().header("x-amz-date", "2027-01-15T08:00:00Z").sign();
-    refused(vec![("form", malformed, MALFORMED)]);
+    assert_rejected(vec![("form", malformed, MALFORMED)]);
 }
 
 #[test]
-fn hosts_that_are_not_ours() {
+fn a_host_that_is_not_advertised_is_rejected() {
     let host = |host: &str| put().header("host", host).sign();
-    refused(vec![
+    assert_rejected(vec![
         ("another node", host("127.0.0.1:4613"), "AccessDenied"),
         ("no port", host("127.0.0.1"), "AccessDenied"),
         (
@@ -217,7 +217,7 @@ fn hosts_that_are_not_ours() {
 }
 
 #[test]
-fn targets_that_mean_nothing_or_two_things() {
+fn invalid_ambiguous_and_oversized_targets_are_rejected() {
     let of = |target: &str| Draft { target: target.to_owned(), ..put() }.sign();
     for target in [
         "http://127.0.0.1:4603/v1/keys/a",
@@ -231,11 +231,11 @@ fn targets_that_mean_nothing_or_two_things() {
         "/v1/keys/%2e%2e%2fb",
         "/v1/keys/%00",
     ] {
-        refused(vec![(target, of(target), "InvalidURI")]);
+        assert_rejected(vec![(target, of(target), "InvalidURI")]);
     }
     let headers = (0..70).fold(put().sign(), |request, n| request.add(&format!("h{n}"), "v"));
     let bytes = put().sign().add("cookie", &"x".repeat(17_000));
-    refused(vec![
+    assert_rejected(vec![
         ("long target", of(&format!("/{}", "a".repeat(9_000))), "RequestHeaderSectionTooLarge"),
         ("many headers", headers, "RequestHeaderSectionTooLarge"),
         ("long headers", bytes, "RequestHeaderSectionTooLarge"),
@@ -243,20 +243,20 @@ fn targets_that_mean_nothing_or_two_things() {
 }
 
 #[test]
-fn bodies_that_are_unsigned_streamed_or_not_the_ones_declared() {
+fn unsigned_streamed_and_mismatched_bodies_are_rejected() {
     let declared = |text: &str| Draft {
         payload: Some(text.to_owned()),
         ..put().header("x-amz-content-sha256", text)
     };
     let empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-    refused(vec![
-        ("the hash of nothing with a body", declared(empty).sign(), BODY),
+    assert_rejected(vec![
+        ("the empty hash with a body", declared(empty).sign(), BODY),
         ("upper case", declared(&empty.to_uppercase()).sign(), BODY),
         ("short", declared(&empty[..62]).sign(), BODY),
         ("unsigned payload on a write", declared("UNSIGNED-PAYLOAD").sign(), BODY),
     ]);
     let unsigned_get = Draft { method: "GET".into(), body: vec![], ..declared("UNSIGNED-PAYLOAD") };
-    refused(vec![("unsigned payload without a presigned URL", unsigned_get.sign(), BODY)]);
+    assert_rejected(vec![("unsigned payload without a presigned URL", unsigned_get.sign(), BODY)]);
     for streaming in [
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
@@ -282,7 +282,7 @@ fn bodies_that_are_unsigned_streamed_or_not_the_ones_declared() {
             let mut in_query = presigned(NOW, 60).add("x-amz-content-sha256", streaming);
             in_query.method = method.to_owned();
             let by_query = if method == "GET" { BODY } else { "AccessDenied" };
-            refused(vec![
+            assert_rejected(vec![
                 ("header", draft.sign(), BODY),
                 ("no credentials", unsigned, "MissingAuthenticationToken"),
                 ("query", in_query, by_query),
@@ -292,7 +292,7 @@ fn bodies_that_are_unsigned_streamed_or_not_the_ones_declared() {
 }
 
 #[test]
-fn presigned_urls_that_are_not_good() {
+fn invalid_presigned_urls_are_rejected() {
     let node_at = |now| Node { now, ..Node::new() };
     let code = |now, request: &Request| node_at(now).code(request);
     assert_eq!(code(NOW + 61, &presigned(NOW, 60)), "AccessDenied");
@@ -338,7 +338,7 @@ fn presigned_urls_that_are_not_good() {
 }
 
 #[test]
-fn a_write_that_is_for_another_node() {
+fn a_write_signed_for_another_node_is_rejected() {
     let mut elsewhere = Node::new();
     elsewhere.rules.authorities = vec!["127.0.0.1:4613".to_owned()];
     assert_eq!(elsewhere.code(&put().sign()), "AccessDenied");

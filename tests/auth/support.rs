@@ -1,4 +1,4 @@
-//! A signed request whose every part can be spoiled, and a verifier to show it to.
+//! A signed request in which any part can be altered, and a verifier for it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub fn at(seconds: u64) -> AmzDate {
     AmzDate::from_unix(Duration::from_secs(seconds))
 }
 
-/// Keys and their secrets; those that are not here are unknown or inactive.
+/// Access keys with their secrets. A key that is absent is unknown or inactive.
 #[derive(Clone)]
 pub struct Keys(pub HashMap<String, (u64, String)>);
 
@@ -47,7 +47,7 @@ impl KeyLookup for Keys {
     }
 }
 
-/// A node: its keys, its rules and its clock.
+/// The verifier of a node, with its access keys, rules and clock.
 pub struct Node {
     pub keys: Keys,
     pub cache: KeyCache,
@@ -82,7 +82,7 @@ impl Node {
     }
 }
 
-/// What travels.
+/// A request as it is sent on the wire.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub method: String,
@@ -122,7 +122,7 @@ impl Request {
     }
 }
 
-/// What is signed, for making requests that are signed well and wrong all the same.
+/// A request before it is signed. It lets a test sign an invalid request correctly.
 #[derive(Clone, Debug)]
 pub struct Draft {
     pub method: String,
@@ -134,9 +134,9 @@ pub struct Draft {
     pub region: String,
     pub service: String,
     pub date: u64,
-    /// The names that are signed; none = all of `headers`.
+    /// The names of the signed headers. `None` signs all of `headers`.
     pub signed: Option<Vec<&'static str>>,
-    /// The payload line; none = the body's hash.
+    /// The payload line of the canonical request. `None` uses the hash of the body.
     pub payload: Option<String>,
 }
 
@@ -167,7 +167,7 @@ impl Draft {
         self
     }
 
-    /// The hash of the body as a header.
+    /// Adds the hash of the body as a header.
     pub fn hashed(self) -> Self {
         let hash = hex::encode(&sha256(&self.body));
         self.header("x-amz-content-sha256", &hash)
@@ -182,7 +182,7 @@ impl Draft {
         )
     }
 
-    /// Signed with an `Authorization` header.
+    /// Signs the request with an `Authorization` header.
     pub fn sign(&self) -> Request {
         let mut headers = self.headers.clone();
         let date = at(self.date);

@@ -15,7 +15,7 @@ use serde_json::Value;
 /// Two directories have no context and test another service's double encoding.
 const WITHOUT_CONTEXT: [&str; 2] = ["double-encode-path", "double-url-encode"];
 
-/// What is in one directory.
+/// The test case in one directory of the suite.
 struct Vector {
     directory: PathBuf,
     context: Value,
@@ -29,10 +29,10 @@ struct Request {
     body: String,
 }
 
-/// Where cargo keeps the sources of the package that has the vectors.
+/// Returns the suite's directory in Cargo's copy of the `aws-sigv4` sources.
 fn suite() -> PathBuf {
-    let manifest = manifest_with_the_suite_alone();
-    // Of this platform alone: what others need was never downloaded here.
+    let manifest = minimal_manifest();
+    // Only the host platform's dependencies have been downloaded.
     let version = Command::new(env!("CARGO")).arg("-vV").output().unwrap();
     let version = String::from_utf8(version.stdout).unwrap();
     let host = version.lines().find_map(|line| line.strip_prefix("host: ")).unwrap();
@@ -50,9 +50,9 @@ fn suite() -> PathBuf {
     manifest.parent().unwrap().join("aws-signing-test-suite/v4")
 }
 
-/// A package that needs nothing but the vectors' package, with this crate's lock file: the sources
-/// of the workspace's other members may never have been downloaded.
-fn manifest_with_the_suite_alone() -> PathBuf {
+/// Writes a manifest that depends only on `aws-sigv4` and uses this crate's lock file. The
+/// dependencies of the other workspace members may not have been downloaded.
+fn minimal_manifest() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vectors");
     fs::create_dir_all(directory.join("src")).unwrap();
@@ -66,7 +66,7 @@ fn manifest_with_the_suite_alone() -> PathBuf {
 
 fn read(text: &str) -> Request {
     let (head, body) = text.split_once("\n\n").unwrap_or((text, ""));
-    // A line that starts with a space continues the one before.
+    // A line that starts with a space continues the previous line.
     let mut lines: Vec<String> = Vec::new();
     for line in head.lines() {
         match lines.last_mut() {
@@ -103,7 +103,7 @@ fn vectors() -> Vec<Vector> {
     vectors
 }
 
-/// What other services do to a path before they encode it, and ours does not.
+/// Normalizes a path as other AWS services do before they encode it. Chainfire does not.
 fn normalised(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/') {
@@ -113,8 +113,8 @@ fn normalised(path: &str) -> String {
             _ => segments.push(segment),
         }
     }
-    let ends_open = ["/", "/.", "/.."].iter().any(|end| path.ends_with(end));
-    let slash = if ends_open && !segments.is_empty() { "/" } else { "" };
+    let has_trailing_slash = ["/", "/.", "/.."].iter().any(|end| path.ends_with(end));
+    let slash = if has_trailing_slash && !segments.is_empty() { "/" } else { "" };
     format!("/{}{slash}", segments.join("/"))
 }
 
@@ -132,7 +132,7 @@ impl Vector {
         AmzDate::parse(plain.as_bytes()).unwrap()
     }
 
-    /// The token, when it is signed.
+    /// Returns the session token if it is signed.
     fn token(&self) -> Option<&str> {
         let omitted = self.context["omit_session_token"].as_bool().unwrap_or(false);
         self.context["credentials"]["token"].as_str().filter(|_| !omitted)
@@ -205,9 +205,9 @@ impl Vector {
 }
 
 #[test]
-fn the_76_published_vectors() {
+fn signing_matches_the_76_published_vectors() {
     let vectors = vectors();
-    assert_eq!(vectors.len(), 38, "the suite has another number of vectors");
+    assert_eq!(vectors.len(), 38, "the number of vectors has changed");
     for vector in &vectors {
         vector.check("header");
         vector.check("query");

@@ -1,4 +1,5 @@
-//! The binary against nodes that fail on command: answers, exit codes, one-line errors.
+//! The command line against fake nodes with injected faults: output, exit codes and one-line
+//! errors.
 
 use std::path::Path;
 use std::process::{Output, Stdio};
@@ -18,7 +19,7 @@ async fn run_at(endpoints: &str, arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_chainfire"))
         .args(arguments)
         .env("CHAINFIRE_ENDPOINTS", endpoints)
-        // The fakes sign nothing.
+        // The fake nodes do not authenticate.
         .env("CHAINFIRE_CREDENTIALS", "none")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -27,7 +28,7 @@ async fn run_at(endpoints: &str, arguments: &[&str], input: &str) -> Output {
         .spawn()
         .unwrap();
     let mut stdin = child.stdin.take().unwrap();
-    // A command that does not read its input may have ended already.
+    // A command that does not read its input may have exited already.
     let _ = stdin.write_all(input.as_bytes()).await;
     drop(stdin);
     child.wait_with_output().await.unwrap()
@@ -42,7 +43,7 @@ fn out(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
 }
 
-/// The one line on standard error.
+/// Returns standard error, which must be a single line.
 fn error(output: &Output) -> String {
     let text = String::from_utf8(output.stderr.clone()).unwrap();
     assert!(text.ends_with('\n') && text.lines().count() == 1, "one line: {text:?}");
@@ -50,7 +51,7 @@ fn error(output: &Output) -> String {
 }
 
 #[tokio::test]
-async fn put_and_get_write_what_etcdctl_writes() {
+async fn put_and_get_print_the_same_output_as_etcdctl() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     assert_eq!(out(&run(&node, &["put", "--", "-k", "--v"], "").await), "OK\n");
@@ -69,7 +70,7 @@ async fn put_and_get_write_what_etcdctl_writes() {
 }
 
 #[tokio::test]
-async fn a_range_longer_than_a_page_is_written_whole() {
+async fn a_range_longer_than_a_page_is_printed_completely() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     for number in 0..2_500 {
@@ -85,7 +86,7 @@ async fn a_range_longer_than_a_page_is_written_whole() {
 }
 
 #[tokio::test]
-async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
+async fn exit_codes_distinguish_failure_usage_error_and_unknown_outcome() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let short = ["--timeout", "300ms"];
@@ -98,7 +99,7 @@ async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
     assert_eq!(code(&wrong), 2);
     assert!(error(&wrong).contains("HOST:PORT"));
 
-    node.fail_for_ever(Some(Fault::Silent));
+    node.fail_always(Some(Fault::Silent));
     let unknown = run(&node, &["put", "k", "v", short[0], short[1]], "").await;
     assert_eq!(code(&unknown), 3);
     assert!(error(&unknown).contains("outcome unknown"));
@@ -108,9 +109,9 @@ async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
     assert!(error(&failed).contains("unavailable"));
 
     let reason = "no leader".to_owned();
-    node.fail_for_ever(Some(Fault::Refuse(RequestError::Unavailable { reason })));
-    // A try that the deadline cuts off is rightly "unknown", or says that it had no time; between tries it is
-    // "failed".
+    node.fail_always(Some(Fault::Refuse(RequestError::Unavailable { reason })));
+    // If the deadline interrupts an attempt, the outcome is unknown or the error is a timeout. The
+    // write fails definitely only if the deadline passes between two attempts.
     let mut failed = run(&node, &["put", "k", "v", short[0], short[1]], "").await;
     for _ in 0..20 {
         if code(&failed) != 3 && error(&failed).contains("no leader") {
@@ -123,19 +124,19 @@ async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
 }
 
 #[tokio::test]
-async fn the_words_of_a_refusal_do_not_make_it_an_authentication_failure() {
+async fn an_unavailable_error_that_mentions_certificates_is_not_an_authentication_failure() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let reason = "the certificates actor is restarting".to_owned();
-    node.fail_for_ever(Some(Fault::Refuse(RequestError::Unavailable { reason })));
-    // The last attempt may end with its timeout instead.
+    node.fail_always(Some(Fault::Refuse(RequestError::Unavailable { reason })));
+    // The last attempt may time out instead.
     for _ in 0..20 {
-        let said = error(&run(&node, &["get", "k", "--timeout", "500ms"], "").await);
+        let message = error(&run(&node, &["get", "k", "--timeout", "500ms"], "").await);
         assert!(
-            said.starts_with("chainfire: unavailable: ") && said.contains("--timeout"),
-            "{said}"
+            message.starts_with("chainfire: unavailable: ") && message.contains("--timeout"),
+            "{message}"
         );
-        if said.contains("certificates") {
+        if message.contains("certificates") {
             return;
         }
     }
@@ -154,7 +155,7 @@ async fn help_and_version_go_to_standard_output() {
 }
 
 #[tokio::test]
-async fn status_shows_who_answers_and_fails_when_somebody_does_not() {
+async fn status_lists_every_endpoint_and_fails_if_one_is_unreachable() {
     let cluster = Cluster::new(1);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let both = format!("{},{}", a.address, b.address);
@@ -171,7 +172,7 @@ async fn status_shows_who_answers_and_fails_when_somebody_does_not() {
     assert_eq!((&rows[1]["reachable"], &rows[1]["endpoint"]), (&false.into(), &gone.into()));
 }
 
-/// Lines of an import: `count` pairs in key order.
+/// Returns the input for an import of `count` pairs in key order.
 fn pairs(count: usize) -> String {
     use base64::Engine;
     let encode = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
@@ -185,7 +186,7 @@ fn pairs(count: usize) -> String {
 }
 
 #[tokio::test]
-async fn the_export_of_an_import_is_the_import() {
+async fn an_export_reproduces_the_imported_input() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let lines = pairs(3_000);
@@ -193,8 +194,8 @@ async fn the_export_of_an_import_is_the_import() {
     assert_eq!(out(&imported), "imported 3000 keys\n");
     let exported = run(&node, &["export"], "").await;
     assert_eq!(out(&exported), lines);
-    let told = String::from_utf8(exported.stderr).unwrap();
-    assert_eq!(told, "3000 of 3000 keys exported\n");
+    let stderr = String::from_utf8(exported.stderr).unwrap();
+    assert_eq!(stderr, "3000 of 3000 keys exported\n");
 
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pairs.jsonl");
@@ -211,10 +212,10 @@ async fn an_import_stops_at_a_malformed_line_and_names_it() {
     let node = Node::start(1, &cluster).await;
     let imported = run(&node, &["import"], &format!("{}nonsense\n", pairs(7))).await;
     assert_eq!(code(&imported), 1);
-    let told = String::from_utf8(imported.stderr).unwrap();
-    let last = told.lines().last().unwrap();
-    assert!(last.starts_with("chainfire: line 8: invalid record"), "{told}");
-    assert!(last.contains("7 keys were imported"), "{told}");
+    let stderr = String::from_utf8(imported.stderr).unwrap();
+    let last = stderr.lines().last().unwrap();
+    assert!(last.starts_with("chainfire: line 8: invalid record"), "{stderr}");
+    assert!(last.contains("7 keys were imported"), "{stderr}");
     assert_eq!(cluster.applied().len(), 7);
 }
 
@@ -229,7 +230,7 @@ async fn the_last_line_of_a_key_wins() {
             format!("{{\"key\":\"aw==\",\"value\":\"{value}\"}}\n")
         })
         .collect();
-    // The answers come late and out of order.
+    // The faults delay and reorder the responses.
     node.fail((0..9).map(|number| match number % 3 {
         0 => Fault::UnknownAfter,
         _ => Fault::Refuse(RequestError::Overloaded { retry_after_ms: number % 5 }),
@@ -242,7 +243,7 @@ async fn the_last_line_of_a_key_wins() {
 async fn a_failed_export_leaves_no_file() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
-    node.fail_for_ever(Some(Fault::Silent));
+    node.fail_always(Some(Fault::Silent));
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pairs.jsonl");
     let exported = run(&node, &["export", file.to_str().unwrap(), "--timeout", "300ms"], "").await;
@@ -263,14 +264,14 @@ async fn a_benchmark_counts_what_was_acknowledged() {
     let report = out(&run(&node, &arguments, "").await);
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!((&report["ops"], &report["errors"]), (&500.into(), &0.into()));
-    assert_eq!(cluster.applied().len(), 500, "no write but those counted");
+    assert_eq!(cluster.applied().len(), 500, "every write was counted");
     let keys = out(&run(&node, &["get", "bench/", "--prefix", "--keys-only"], "").await);
     assert_eq!(keys.lines().count(), 500, "all different");
 
     let arguments = ["bench", "get", "--key-space", "500", "--seconds", "1", "--rate", "200"];
     let report = out(&run(&node, &arguments, "").await);
     assert!(report.contains("operations  200 in "), "{report}");
-    assert_eq!(cluster.applied().len(), 500, "the keys to read were there");
+    assert_eq!(cluster.applied().len(), 500, "the keys to read already existed");
 }
 
 #[tokio::test]
@@ -278,9 +279,9 @@ async fn a_benchmark_without_a_success_fails() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let denied = RequestError::PermissionDenied { reason: "no".into() };
-    node.fail_for_ever(Some(Fault::Refuse(denied)));
+    node.fail_always(Some(Fault::Refuse(denied)));
     let output = run(&node, &["bench", "put", "--total", "10"], "").await;
     assert_eq!(code(&output), 1);
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert!(told.lines().last().unwrap().contains("permission denied"), "{told}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.lines().last().unwrap().contains("permission denied"), "{stderr}");
 }

@@ -1,4 +1,4 @@
-//! Which endpoint the client talks to, and over which connections.
+//! Endpoint selection and connection management.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::client::fake::{Cluster, Fault, Node};
 use crate::client::{client_of, no_leader};
 
 #[tokio::test]
-async fn a_cut_connection_is_opened_again() {
+async fn a_closed_connection_is_reopened() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connections_per_endpoint(3).connect().await.unwrap();
     client.connect_all().await.unwrap();
     node.wait_until(|node| node.connections() == 3).await;
-    node.cut_all();
+    node.disconnect_all();
     node.wait_until(|node| node.connections() == 0).await;
     for _ in 0..6 {
         client.put("k", "v").await.unwrap();
@@ -24,19 +24,19 @@ async fn a_cut_connection_is_opened_again() {
 }
 
 #[tokio::test]
-async fn a_node_that_went_silent_is_left_for_all_and_tried_on_a_new_connection_later() {
+async fn an_unresponsive_node_is_avoided_and_later_retried_on_a_new_connection() {
     let cluster = Cluster::new(1);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let builder = client_of(&[&a, &b]).attempt_timeout(Duration::from_millis(100));
     let client = builder.connect().await.unwrap();
-    a.fail_for_ever(Some(Fault::Silent));
+    a.fail_always(Some(Fault::Silent));
     client.put("k", "1").await.unwrap();
     for _ in 0..5 {
         client.put("k", "2").await.unwrap();
     }
-    assert_eq!(a.writes().len(), 1, "only the first one ran into the silence");
+    assert_eq!(a.writes().len(), 1, "only the first write went to the unresponsive node");
     a.wait_until(|a| a.connections() == 0).await;
-    a.fail_for_ever(None);
+    a.fail_always(None);
     b.fail([no_leader()]);
     client.put("k", "3").await.unwrap();
     assert_eq!(a.writes().len(), 2);
@@ -72,7 +72,7 @@ async fn a_client_does_not_return_to_a_leader_without_a_quorum() {
 }
 
 #[tokio::test]
-async fn a_client_follows_the_leader_by_itself() {
+async fn a_client_follows_the_leader_automatically() {
     let cluster = Cluster::new(2);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let client = client_of(&[&a, &b]).follow_leader(true).connect().await.unwrap();
@@ -94,7 +94,7 @@ async fn a_write_is_never_retried_at_another_cluster() {
     let (ours, theirs) = (Node::start(1, &cluster).await, Node::start(1, &foreign).await);
     let builder = client_of(&[&ours, &theirs]).timeout(Duration::from_millis(300));
     let client = builder.connect().await.unwrap();
-    ours.fail_for_ever(Some(Fault::UnknownAfter));
+    ours.fail_always(Some(Fault::UnknownAfter));
     assert!(client.put("k", "v").await.unwrap_err().is_unknown());
     assert!(foreign.received().is_empty());
     assert_eq!(cluster.applied().len(), 1);
@@ -114,7 +114,7 @@ async fn connecting_needs_one_endpoint_that_works() {
 }
 
 #[tokio::test]
-async fn each_endpoint_says_how_it_is() {
+async fn each_endpoint_reports_its_status() {
     let cluster = Cluster::new(2);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let client = client_of(&[&a, &b]).timeout(Duration::from_secs(1)).build().unwrap();
@@ -127,13 +127,13 @@ async fn each_endpoint_says_how_it_is() {
 }
 
 #[tokio::test]
-async fn connecting_to_nodes_that_say_nothing_ends_in_time() {
-    // Listeners that accept and never answer the handshake.
+async fn connecting_to_unresponsive_nodes_times_out() {
+    // These listeners accept connections but never respond to the handshake.
     let silent: Vec<_> =
         (0..4).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let endpoints = silent.iter().map(|listener| listener.local_addr().unwrap().to_string());
     let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(200));
     let started = clock::monotonic();
     builder.connect().await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "not the connect timeout of each");
+    assert!(started.elapsed() < Duration::from_secs(2), "one timeout covers all endpoints");
 }

@@ -1,5 +1,5 @@
-//! A cluster in a few lines: the sessions of the state machine in memory, and nodes on real
-//! sockets that fail on command.
+//! A fake cluster: an in-memory model of the state machine's sessions, and nodes on real sockets
+//! with injectable faults.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,27 +27,27 @@ use tokio::task::AbortHandle;
 
 const FRAME_BYTES: usize = 8 * 1_024 * 1_024;
 
-/// How many of the reads that one call brings are answered, as if the others had not fitted.
-const READS_ANSWERED_MAX: usize = 5;
+/// The number of reads in a batch that get a response. The rest are treated as if they did not fit.
+const READS_PER_RESPONSE_MAX: usize = 5;
 
-/// What a node does with a request instead of the right thing.
+/// A fault that a node injects when it handles a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Does it and cuts the connection.
-    CutAfter,
-    /// Cuts the connection.
-    CutBefore,
-    /// Does it and never answers.
+    /// Executes the request, then closes the connection.
+    DisconnectAfter,
+    /// Closes the connection without executing the request.
+    DisconnectBefore,
+    /// Executes the request and never responds.
     SilentAfter,
-    /// Neither does it nor answers.
+    /// Neither executes the request nor responds.
     Silent,
-    /// Does it and answers that nobody knows.
+    /// Executes the request and responds that the outcome is unknown.
     UnknownAfter,
-    /// Answers this, and does not do it.
+    /// Responds with this error without executing the request.
     Refuse(RequestError),
 }
 
-/// The replicated part: revisions, pairs, sessions.
+/// The replicated state: revisions, pairs and sessions.
 #[derive(Default)]
 pub(crate) struct Cluster {
     pub(crate) id: u128,
@@ -60,8 +60,9 @@ struct State {
     revision: u64,
     pairs: BTreeMap<Vec<u8>, KeyValue>,
     sessions: HashMap<ClientId, Session>,
-    /// What began before is not told apart from what was forgotten.
-    floor_ms: u64,
+    /// A write of an unknown client that began before this time is rejected, because its session
+    /// may have expired.
+    expired_before_ms: u64,
     received: Vec<RequestId>,
     applied: Vec<RequestId>,
 }
@@ -82,7 +83,7 @@ impl Cluster {
         Arc::new(Self { id: 8, ..Self::default() })
     }
 
-    /// Every write as it arrived at a node.
+    /// Returns the request ID of every write that a node received, including retries.
     pub(crate) fn received(&self) -> Vec<RequestId> {
         self.state.lock().unwrap().received.clone()
     }
@@ -92,25 +93,25 @@ impl Cluster {
         self.state.lock().unwrap().applied.clone()
     }
 
-    /// Forgets every client's answers, as when they were silent for too long.
+    /// Expires all sessions, as if their clients had been idle for too long.
     pub(crate) fn expire_sessions(&self) {
         let state = &mut *self.state.lock().unwrap();
         state.sessions.clear();
-        state.floor_ms += 1_000;
+        state.expired_before_ms += 1_000;
     }
 
-    /// Puts without a client.
+    /// Puts a key directly, without a client.
     pub(crate) fn fill(&self, key: &str) {
         self.state.lock().unwrap().put(key.as_bytes(), b"filled");
     }
 
-    /// The rules of sessions, as the state machine has them.
+    /// Applies a write under the state machine's session rules.
     fn write(&self, request: &WriteRequest) -> Result<OperationResponse, OperationError> {
         let RequestId { client, sequence, lowest_unanswered, .. } = request.request_id;
         let state = &mut *self.state.lock().unwrap();
         let RequestId { begun_ms, .. } = request.request_id;
-        if begun_ms < state.floor_ms && !state.sessions.contains_key(&client) {
-            return Err(OperationError::SessionExpired { now_ms: state.floor_ms });
+        if begun_ms < state.expired_before_ms && !state.sessions.contains_key(&client) {
+            return Err(OperationError::SessionExpired { now_ms: state.expired_before_ms });
         }
         let session = state.sessions.entry(client).or_default();
         session.lowest = session.lowest.max(lowest_unanswered);
@@ -119,7 +120,7 @@ impl Cluster {
             return response.clone();
         }
         if sequence < session.lowest {
-            return Err(OperationError::SessionExpired { now_ms: state.floor_ms });
+            return Err(OperationError::SessionExpired { now_ms: state.expired_before_ms });
         }
         if session.responses.len() >= SESSION_ANSWERS_MAX {
             return Err(OperationError::TooManyInFlight { max: SESSION_ANSWERS_MAX as u64 });
@@ -170,7 +171,7 @@ impl State {
     }
 }
 
-/// One node on a socket of its own. Stops when dropped.
+/// A fake node with its own listener. It stops when dropped.
 pub(crate) struct Node {
     pub(crate) address: String,
     inner: Arc<Inner>,
@@ -181,19 +182,19 @@ struct Inner {
     id: u64,
     cluster: Arc<Cluster>,
     faults: Mutex<VecDeque<Fault>>,
-    for_ever: Mutex<Option<Fault>>,
+    permanent_fault: Mutex<Option<Fault>>,
     writes: Mutex<Vec<RequestId>>,
     ranges: Mutex<Vec<RangeRequest>>,
     behind: Mutex<bool>,
-    shared_calls: AtomicUsize,
+    batch_calls: AtomicUsize,
     connections: Mutex<HashSet<u64>>,
-    cut: Notify,
+    disconnect: Notify,
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         self.task.abort();
-        self.inner.cut.notify_waiters();
+        self.inner.disconnect.notify_waiters();
     }
 }
 
@@ -209,59 +210,59 @@ impl Node {
             id,
             cluster: Arc::clone(cluster),
             faults: Mutex::default(),
-            for_ever: Mutex::default(),
+            permanent_fault: Mutex::default(),
             writes: Mutex::default(),
             ranges: Mutex::default(),
             behind: Mutex::default(),
-            shared_calls: AtomicUsize::new(0),
+            batch_calls: AtomicUsize::new(0),
             connections: Mutex::default(),
-            cut: Notify::new(),
+            disconnect: Notify::new(),
         });
         let task = tokio::spawn(listen(listener, Arc::clone(&inner))).abort_handle();
         Self { address, inner, task }
     }
 
-    /// The next requests end so, one each; those after them rightly.
+    /// Injects one fault into each of the next requests.
     pub(crate) fn fail(&self, faults: impl IntoIterator<Item = Fault>) {
         self.inner.faults.lock().unwrap().extend(faults);
     }
 
-    /// Every request ends so until told otherwise.
-    pub(crate) fn fail_for_ever(&self, fault: Option<Fault>) {
-        *self.inner.for_ever.lock().unwrap() = fault;
+    /// Injects this fault into every request. `None` restores normal operation.
+    pub(crate) fn fail_always(&self, fault: Option<Fault>) {
+        *self.inner.permanent_fault.lock().unwrap() = fault;
     }
 
-    /// The node has not applied what the others have.
+    /// Makes the node lag behind the rest of the cluster.
     pub(crate) fn fall_behind(&self) {
         *self.inner.behind.lock().unwrap() = true;
     }
 
-    /// Cuts every connection.
-    pub(crate) fn cut_all(&self) {
-        self.inner.cut.notify_waiters();
+    /// Closes every connection.
+    pub(crate) fn disconnect_all(&self) {
+        self.inner.disconnect.notify_waiters();
     }
 
-    /// The writes that arrived here.
+    /// Returns the writes that this node received.
     pub(crate) fn writes(&self) -> Vec<RequestId> {
         self.inner.writes.lock().unwrap().clone()
     }
 
-    /// The reads that arrived here.
+    /// Returns the reads that this node received.
     pub(crate) fn ranges(&self) -> Vec<RangeRequest> {
         self.inner.ranges.lock().unwrap().clone()
     }
 
-    /// How many calls brought requests that may travel together.
-    pub(crate) fn shared_calls(&self) -> usize {
-        self.inner.shared_calls.load(Ordering::SeqCst)
+    /// Returns the number of batch calls that this node received.
+    pub(crate) fn batch_calls(&self) -> usize {
+        self.inner.batch_calls.load(Ordering::SeqCst)
     }
 
-    /// Connections open now.
+    /// Returns the number of open connections.
     pub(crate) fn connections(&self) -> usize {
         self.inner.connections.lock().unwrap().len()
     }
 
-    /// Returns when `holds` does.
+    /// Waits until `holds` returns true.
     pub(crate) async fn wait_until(&self, holds: impl Fn(&Self) -> bool) {
         eventually("the fake node's state", async || holds(self)).await;
     }
@@ -275,7 +276,7 @@ async fn listen(listener: TcpListener, node: Arc<Inner>) {
 }
 
 async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
-    let cut_all = node.cut.notified();
+    let disconnect_all = node.disconnect.notified();
     let identity = Identity {
         cluster_id: ClusterId(node.cluster.id),
         node_id: node.id,
@@ -290,8 +291,8 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
     let limits = FrameLimits { incoming_bytes_max: FRAME_BYTES, outgoing_bytes_max: FRAME_BYTES };
     let frames = AuthenticatedFrames::new(stream, PassThrough::new(), limits);
     let transport: ServerTransport<_, StoreRequest, StoreResponse> = ServerTransport::new(frames);
-    let cut = Arc::new(Notify::new());
-    let service = Service { node: Arc::clone(&node), cut: Arc::clone(&cut) };
+    let disconnect = Arc::new(Notify::new());
+    let service = Service { node: Arc::clone(&node), disconnect: Arc::clone(&disconnect) };
     let requests = BaseChannel::with_defaults(transport)
         .execute(tarpc::server::serve(move |_, request| service.clone().call(request)));
     let run = requests.for_each(|handler| async {
@@ -300,8 +301,8 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
     node.connections.lock().unwrap().insert(number);
     tokio::select! {
         () = run => {}
-        () = cut.notified() => {}
-        () = cut_all => {}
+        () = disconnect.notified() => {}
+        () = disconnect_all => {}
     }
     node.connections.lock().unwrap().remove(&number);
 }
@@ -309,17 +310,17 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
 #[derive(Clone)]
 struct Service {
     node: Arc<Inner>,
-    cut: Arc<Notify>,
+    disconnect: Arc<Notify>,
 }
 
 impl Service {
-    /// Does `work` as the next fault says.
+    /// Runs `work`, subject to the next injected fault.
     async fn response<T>(
         &self,
         work: impl FnOnce() -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
         let next = self.node.faults.lock().unwrap().pop_front();
-        let fault = next.or_else(|| self.node.for_ever.lock().unwrap().clone());
+        let fault = next.or_else(|| self.node.permanent_fault.lock().unwrap().clone());
         match fault {
             None => return work(),
             Some(Fault::Refuse(error)) => return Err(error),
@@ -327,11 +328,11 @@ impl Service {
                 let _ = work();
                 return Err(RequestError::OutcomeUnknown { reason: "told to".into() });
             }
-            Some(Fault::CutAfter) => {
+            Some(Fault::DisconnectAfter) => {
                 let _ = work();
-                self.cut.notify_one();
+                self.disconnect.notify_one();
             }
-            Some(Fault::CutBefore) => self.cut.notify_one(),
+            Some(Fault::DisconnectBefore) => self.disconnect.notify_one(),
             Some(Fault::SilentAfter) => {
                 let _ = work();
             }
@@ -383,10 +384,10 @@ impl Service {
         &self,
         requests: Vec<WriteRequest>,
     ) -> Result<Vec<Result<OperationResponse, RequestError>>, RequestError> {
-        let names = requests.iter().map(|request| request.request_id);
-        self.node.writes.lock().unwrap().extend(names.clone());
-        self.node.cluster.state.lock().unwrap().received.extend(names);
-        self.node.shared_calls.fetch_add(1, Ordering::SeqCst);
+        let ids = requests.iter().map(|request| request.request_id);
+        self.node.writes.lock().unwrap().extend(ids.clone());
+        self.node.cluster.state.lock().unwrap().received.extend(ids);
+        self.node.batch_calls.fetch_add(1, Ordering::SeqCst);
         let write = |request| self.node.cluster.write(request).map_err(RequestError::from);
         self.response(|| Ok(requests.iter().map(write).collect())).await
     }
@@ -396,19 +397,19 @@ impl Service {
         requests: Vec<RangeRequest>,
     ) -> Result<Vec<Result<RangeResponse, RequestError>>, RequestError> {
         self.node.ranges.lock().unwrap().extend(requests.iter().cloned());
-        self.node.shared_calls.fetch_add(1, Ordering::SeqCst);
+        self.node.batch_calls.fetch_add(1, Ordering::SeqCst);
         let read = |request| Ok(self.node.cluster.range(request));
-        self.response(|| Ok(requests.iter().take(READS_ANSWERED_MAX).map(read).collect())).await
+        self.response(|| Ok(requests.iter().take(READS_PER_RESPONSE_MAX).map(read).collect())).await
     }
 
     fn status(&self) -> NodeStatus {
-        let leads = self.node.cluster.leader == self.node.id;
+        let is_leader = self.node.cluster.leader == self.node.id;
         NodeStatus {
             node_id: self.node.id,
             name: format!("n{}", self.node.id),
             cluster_id: ClusterId(self.node.cluster.id),
             leader_id: Some(self.node.cluster.leader).filter(|leader| *leader > 0),
-            role: if leads { NodeRole::Leader } else { NodeRole::Follower },
+            role: if is_leader { NodeRole::Leader } else { NodeRole::Follower },
             term: 1,
             last_log_index: 1,
             applied_index: 1,

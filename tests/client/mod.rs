@@ -1,10 +1,10 @@
-//! The client against nodes that fail on command.
+//! The Rust client against fake nodes with injected faults.
 
+mod batching;
 mod command_line;
 mod endpoints;
 mod fake;
 mod reads;
-mod sharing;
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -31,8 +31,8 @@ fn overloaded(retry_after_ms: u64) -> Fault {
 }
 
 #[tokio::test]
-async fn a_write_whose_answer_was_lost_is_sent_elsewhere_under_its_name_and_applied_once() {
-    for fault in [Fault::CutAfter, Fault::UnknownAfter, Fault::SilentAfter] {
+async fn a_write_whose_response_was_lost_is_retried_with_its_id_and_applied_once() {
+    for fault in [Fault::DisconnectAfter, Fault::UnknownAfter, Fault::SilentAfter] {
         let cluster = Cluster::new(1);
         let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
         let builder = client_of(&[&a, &b]).attempt_timeout(Duration::from_millis(100));
@@ -41,19 +41,19 @@ async fn a_write_whose_answer_was_lost_is_sent_elsewhere_under_its_name_and_appl
         let response = client.put("k", "v").await.unwrap();
         assert_eq!(response.revision, 2, "{fault:?}");
         assert_eq!(cluster.applied().len(), 1, "{fault:?}");
-        assert_eq!(a.writes(), b.writes(), "{fault:?}: the same name at both");
+        assert_eq!(a.writes(), b.writes(), "{fault:?}: both got the same request ID");
         assert_eq!(client.endpoint(), b.address, "{fault:?}: later requests stay there");
     }
 }
 
 #[tokio::test]
-async fn a_write_that_never_reached_a_node_failed() {
+async fn a_write_that_never_reached_a_node_fails_definitely() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).timeout(Duration::from_millis(200)).connect().await.unwrap();
     drop(node);
     let started = clock::monotonic();
-    // The first one may still meet the old connection; the second finds nobody.
+    // The first write may still use the old connection. The second cannot connect.
     let _ = client.put("k", "v").await;
     let error = client.put("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Failed(Failure::Unavailable { .. })), "{error:?}");
@@ -62,41 +62,41 @@ async fn a_write_that_never_reached_a_node_failed() {
 }
 
 #[tokio::test]
-async fn a_write_that_was_refused_until_the_end_failed() {
+async fn a_write_that_is_rejected_until_its_deadline_fails_definitely() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).timeout(Duration::from_millis(300)).connect().await.unwrap();
-    node.fail_for_ever(Some(no_leader()));
+    node.fail_always(Some(no_leader()));
     let error = client.put("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Failed(Failure::Unavailable { .. })), "{error:?}");
-    node.fail_for_ever(Some(overloaded(1)));
+    node.fail_always(Some(overloaded(1)));
     assert_eq!(client.put("k", "v").await, Err(Failure::Overloaded.into()));
-    assert!(cluster.received().len() > 4, "it was tried again and again");
+    assert!(cluster.received().len() > 4, "the write was retried");
 }
 
 #[tokio::test]
-async fn a_write_that_was_sent_and_never_answered_is_unknown_and_a_read_failed() {
+async fn without_a_response_a_write_has_an_unknown_outcome_and_a_read_fails() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let builder = client_of(&[&node]).attempt_timeout(Duration::from_millis(50));
     let client = builder.timeout(Duration::from_millis(300)).connect().await.unwrap();
-    node.fail_for_ever(Some(Fault::Silent));
+    node.fail_always(Some(Fault::Silent));
     assert!(client.put("k", "v").await.unwrap_err().is_unknown());
     let error = client.get("k").await.unwrap_err();
     assert!(matches!(error, Error::Failed(Failure::Unavailable { .. })), "{error:?}");
-    // Doubt stays, whatever a later attempt meets.
-    node.fail([Fault::CutBefore]);
-    node.fail_for_ever(Some(no_leader()));
+    // Once an attempt may have been applied, the outcome stays unknown even if later attempts fail.
+    node.fail([Fault::DisconnectBefore]);
+    node.fail_always(Some(no_leader()));
     assert!(client.put("k", "v").await.unwrap_err().is_unknown());
-    let names: HashSet<_> = cluster.received().iter().map(|name| name.sequence).collect();
-    assert_eq!(names, HashSet::from([1, 2]));
-    // The first was given up and will not be sent again.
-    let all_own = cluster.received().iter().all(|name| name.lowest_unanswered == name.sequence);
+    let sequences: HashSet<_> = cluster.received().iter().map(|id| id.sequence).collect();
+    assert_eq!(sequences, HashSet::from([1, 2]));
+    // The first write was abandoned, so the second does not count it as unanswered.
+    let all_own = cluster.received().iter().all(|id| id.lowest_unanswered == id.sequence);
     assert!(all_own);
 }
 
 #[tokio::test]
-async fn an_overloaded_node_is_given_the_time_it_asks_for() {
+async fn the_client_waits_for_the_retry_delay_of_an_overloaded_node() {
     let cluster = Cluster::new(1);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let client = client_of(&[&a, &b]).connect().await.unwrap();
@@ -108,7 +108,7 @@ async fn an_overloaded_node_is_given_the_time_it_asks_for() {
 }
 
 #[tokio::test]
-async fn what_the_store_refuses_is_not_tried_again() {
+async fn a_definite_error_is_not_retried() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -122,7 +122,7 @@ async fn what_the_store_refuses_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_request_that_fits_no_frame_fails_and_leaves_the_connection_alone() {
+async fn a_request_larger_than_a_frame_fails_and_keeps_the_connection_open() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -137,19 +137,19 @@ async fn the_second_write_works_when_the_first_was_never_applied() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
-    node.fail_for_ever(Some(no_leader()));
+    node.fail_always(Some(no_leader()));
     let first = client.put("k", "1").timeout(Duration::from_millis(50)).await;
     assert!(matches!(first, Err(Error::Failed(_))), "{first:?}");
-    node.fail_for_ever(None);
+    node.fail_always(None);
     client.put("k", "2").await.unwrap();
     client.put("k", "3").await.unwrap();
     let applied: Vec<_> =
-        cluster.applied().iter().map(|name| (name.sequence, name.lowest_unanswered)).collect();
+        cluster.applied().iter().map(|id| (id.sequence, id.lowest_unanswered)).collect();
     assert_eq!(applied, [(2, 2), (3, 3)]);
 }
 
 #[tokio::test]
-async fn a_client_that_was_silent_for_long_starts_a_new_session_unnoticed() {
+async fn an_idle_client_replaces_its_expired_session_transparently() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -163,13 +163,13 @@ async fn a_client_that_was_silent_for_long_starts_a_new_session_unnoticed() {
 }
 
 #[tokio::test]
-async fn a_write_in_doubt_whose_session_expired_is_unknown_and_later_ones_work() {
+async fn a_retry_after_session_expiry_has_an_unknown_outcome_and_later_writes_succeed() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     client.put("k", "1").await.unwrap();
     let expired = Fault::Refuse(OperationError::SessionExpired { now_ms: 1 }.into());
-    node.fail([Fault::CutAfter, expired]);
+    node.fail([Fault::DisconnectAfter, expired]);
     assert!(client.put("k", "2").await.unwrap_err().is_unknown());
     client.put("k", "3").await.unwrap();
     let applied = cluster.applied();
@@ -178,7 +178,7 @@ async fn a_write_in_doubt_whose_session_expired_is_unknown_and_later_ones_work()
 }
 
 #[tokio::test]
-async fn a_dropped_write_frees_its_name() {
+async fn a_dropped_write_releases_its_sequence_number() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -194,9 +194,9 @@ async fn a_dropped_write_frees_its_name() {
     assert_eq!((last.sequence, last.lowest_unanswered), (3, 3));
 }
 
-/// Every kind of trouble, in a fixed pattern, while thousands of tasks write through one client.
+/// Injects every kind of fault in a fixed pattern while thousands of tasks share one client.
 #[tokio::test]
-async fn thousands_of_tasks_write_once_each_through_every_kind_of_trouble() {
+async fn concurrent_writes_are_applied_once_under_every_kind_of_fault() {
     const TASKS: usize = 5_000;
     let cluster = Cluster::new(1);
     let mut nodes = Vec::new();
@@ -207,8 +207,8 @@ async fn thousands_of_tasks_write_once_each_through_every_kind_of_trouble() {
                 0 => Fault::UnknownAfter,
                 1 => overloaded(3),
                 2 => no_leader(),
-                3 if round % 60 == 3 => Fault::CutAfter,
-                4 if round % 80 == 4 => Fault::CutBefore,
+                3 if round % 60 == 3 => Fault::DisconnectAfter,
+                4 if round % 80 == 4 => Fault::DisconnectBefore,
                 5 if round % 100 == 5 => Fault::SilentAfter,
                 _ => Fault::UnknownAfter,
             }]);
@@ -230,17 +230,17 @@ async fn thousands_of_tasks_write_once_each_through_every_kind_of_trouble() {
     assert_eq!(revisions.len(), TASKS, "each task has a revision of its own");
     assert_eq!(cluster.applied().len(), TASKS, "each write was applied once");
     let received = cluster.received();
-    assert!(received.len() > TASKS, "some were sent again");
-    let span = received.iter().map(|name| name.sequence - name.lowest_unanswered).max().unwrap();
+    assert!(received.len() > TASKS, "some writes were retried");
+    let span = received.iter().map(|id| id.sequence - id.lowest_unanswered).max().unwrap();
     assert!(span < 4_096, "{span}");
-    let clients: HashSet<_> = received.iter().map(|name| name.client).collect();
-    assert_eq!(clients.len(), 1, "no session was lost on the way");
+    let clients: HashSet<_> = received.iter().map(|id| id.client).collect();
+    assert_eq!(clients.len(), 1, "the client kept one session");
     assert!(nodes.iter().all(|node| node.connections() <= 1), "one connection to each node");
 }
 
-/// Retries must never name a sequence below one that was already given up.
+/// If `lowest_unanswered` passed a pending write, the cluster would reject its retry.
 #[tokio::test]
-async fn the_lowest_unanswered_never_passes_a_write_that_is_still_sent() {
+async fn the_lowest_unanswered_sequence_never_passes_a_pending_write() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -254,10 +254,10 @@ async fn the_lowest_unanswered_never_passes_a_write_that_is_still_sent() {
     for _ in 0..50 {
         client.put("k", "v").await.unwrap();
     }
-    assert!(!slow.is_finished(), "the slow write waits as long as it was told");
+    assert!(!slow.is_finished(), "the slow write waits for its retry delay");
     slow.await.unwrap().unwrap();
     client.put("k", "v").await.unwrap();
-    let lowest = |name: &RequestId| name.lowest_unanswered;
+    let lowest = |id: &RequestId| id.lowest_unanswered;
     let received = cluster.received();
     assert!(received[1..53].iter().map(lowest).all(|lowest| lowest == 2), "{received:?}");
     assert_eq!(received.last().map(lowest), Some(53));

@@ -1,4 +1,4 @@
-//! Long ranges in pages.
+//! Paginated range reads.
 
 use chainfire::client::{Error, Failure};
 use chainfire::types::{SortOrder, SortTarget};
@@ -8,7 +8,7 @@ use crate::client::client_of;
 use crate::client::fake::{Cluster, Node};
 
 #[tokio::test]
-async fn pages_show_one_moment_of_a_changing_store() {
+async fn all_pages_are_read_at_one_revision() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -22,14 +22,14 @@ async fn pages_show_one_moment_of_a_changing_store() {
     let rest = pages.into_stream().map_ok(|page| (page.kvs.len(), page.revision));
     let rest: Vec<_> = rest.try_collect().await.unwrap();
     assert_eq!(rest, [(10, first.revision), (5, first.revision)]);
-    let asked = node.ranges();
-    assert_eq!(asked[1].revision, first.revision);
-    assert_eq!(&asked[1].range.key[..], b"p/09\0");
-    assert!(!asked[0].skip_count && asked[1].skip_count);
+    let requests = node.ranges();
+    assert_eq!(requests[1].revision, first.revision);
+    assert_eq!(&requests[1].range.key[..], b"p/09\0");
+    assert!(!requests[0].skip_count && requests[1].skip_count);
 }
 
 #[tokio::test]
-async fn a_limit_holds_over_all_pages() {
+async fn a_limit_applies_across_pages() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -56,7 +56,7 @@ async fn pages_out_of_key_order_are_refused() {
 }
 
 #[tokio::test]
-async fn a_serializable_page_at_a_node_that_is_behind_is_read_linearizable() {
+async fn a_serializable_page_on_a_lagging_node_is_retried_as_linearizable() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();

@@ -1,4 +1,4 @@
-//! etcd's API, as its clients speak it: gRPC, and JSON on the same port.
+//! The etcd listener, which serves gRPC and JSON on one port.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ use tokio::time::timeout;
 
 use crate::gateway::support::{Server, send_bytes_to};
 
-/// gRPC's codes.
+/// gRPC status codes.
 const INVALID_ARGUMENT: i32 = 3;
 const RESOURCE_EXHAUSTED: i32 = 8;
 const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
 
-/// Code and text of an error.
-type Refusal = (i32, String);
+/// The status code and message of an error.
+type GrpcError = (i32, String);
 
 struct Etcd {
     server: Server,
@@ -52,16 +52,16 @@ impl Etcd {
             configure(config);
         })
         .await;
-        let address = server.node.etcd_addr().expect("it serves them").to_string();
+        let address = server.node.etcd_addr().expect("the etcd listener is enabled").to_string();
         let mut etcd = Self { server, address, token: None };
         let file = etcd.server.directory.path().join("data/root-credentials.toml");
         let root = Credentials::load(&file).unwrap();
         let token = etcd.log_in(&root.access_key_id, root.secret_access_key.expose()).await;
-        etcd.token = Some(token.expect("the key is right"));
+        etcd.token = Some(token.expect("the access key is valid"));
         etcd
     }
 
-    async fn log_in(&self, name: &str, password: &str) -> Result<String, Refusal> {
+    async fn log_in(&self, name: &str, password: &str) -> Result<String, GrpcError> {
         let request = AuthenticateRequest { name: name.into(), password: password.into() };
         let response: AuthenticateResponse = self.call("Auth/Authenticate", &request).await?;
         Ok(response.token)
@@ -72,13 +72,17 @@ impl Etcd {
         &self,
         method: &str,
         request: &impl Message,
-    ) -> Result<A, Refusal> {
+    ) -> Result<A, GrpcError> {
         let messages = self.messages(method, request).await?;
         Ok(A::decode(messages.into_iter().next().expect("a message")).unwrap())
     }
 
-    /// Sends one message and returns those of the response when it has ended.
-    async fn messages(&self, method: &str, request: &impl Message) -> Result<Vec<Bytes>, Refusal> {
+    /// Sends one message and returns all messages of the response stream once it has ended.
+    async fn messages(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> Result<Vec<Bytes>, GrpcError> {
         let stream = TcpStream::connect(&self.address).await.unwrap();
         let (mut client, connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
@@ -107,7 +111,7 @@ impl Etcd {
         }
     }
 
-    async fn put(&self, key: &str, value: Vec<u8>) -> Result<PutResponse, Refusal> {
+    async fn put(&self, key: &str, value: Vec<u8>) -> Result<PutResponse, GrpcError> {
         let (key, value) = (key.to_owned().into(), value.into());
         self.call("KV/Put", &PutRequest { key, value, ..Default::default() }).await
     }
@@ -129,7 +133,7 @@ impl Etcd {
     }
 
     /// Reads every key that begins with `a`.
-    async fn range(&self) -> Result<RangeResponse, Refusal> {
+    async fn range(&self) -> Result<RangeResponse, GrpcError> {
         let (key, range_end) = ("a".into(), "b".into());
         self.call("KV/Range", &RangeRequest { key, range_end, ..Default::default() }).await
     }
@@ -165,7 +169,7 @@ fn unframe(mut frames: Bytes) -> Vec<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_written_over_one_protocol_is_read_over_the_other() {
+async fn grpc_and_json_read_each_others_writes() {
     let etcd = Etcd::start().await;
     etcd.put("a1", b"one".to_vec()).await.unwrap();
     let (status, read) = etcd.post("/v3/kv/range", r#"{"key":"YTE="}"#).await;
@@ -180,20 +184,20 @@ async fn what_is_written_over_one_protocol_is_read_over_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_range_of_many_pages_is_whole() {
+async fn a_range_of_many_pages_is_returned_completely() {
     let etcd = Etcd::start().await;
     for number in 0..5 {
         etcd.put(&format!("a{number}"), vec![number; 1_200_000]).await.unwrap();
     }
     let range = etcd.range().await.unwrap();
     assert_eq!((range.count, range.more, range.kvs.len()), (5, false, 5));
-    let is_whole = |(number, pair): (usize, &[u8])| pair == vec![number as u8; 1_200_000];
-    assert!(range.kvs.iter().map(|pair| &pair.value[..]).enumerate().all(is_whole));
+    let is_intact = |(number, pair): (usize, &[u8])| pair == vec![number as u8; 1_200_000];
+    assert!(range.kvs.iter().map(|pair| &pair.value[..]).enumerate().all(is_intact));
     etcd.server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_range_of_many_keys_is_whole_over_both_protocols() {
+async fn a_range_of_many_keys_is_returned_completely_over_both_protocols() {
     const KEYS: u32 = 50_000;
     let etcd = Etcd::start().await;
     etcd.put_many(0..KEYS).await;
@@ -201,12 +205,12 @@ async fn a_range_of_many_keys_is_whole_over_both_protocols() {
     assert_eq!((range.count, range.more, range.kvs.len()), (i64::from(KEYS), false, 50_000));
     let is_key = |(number, pair): (usize, &KeyValue)| pair.key == format!("a{number:07}");
     assert!(range.kvs.iter().enumerate().all(is_key));
-    // Sorted, it does not come in pages.
+    // A sorted range is not read in pages.
     let (key, range_end, sort_order) = ("a".into(), "b".into(), SortOrder::Descend.into());
     let request = RangeRequest { key, range_end, sort_order, ..Default::default() };
     let sorted: RangeResponse = etcd.call("KV/Range", &request).await.unwrap();
     assert!(sorted.kvs.iter().rev().eq(&range.kvs) && sorted.count == range.count);
-    // The limit leaves the last key out, on the last page.
+    // The limit excludes only the last key of the last page.
     let (key, range_end, limit) = ("a".into(), "b".into(), i64::from(KEYS) - 1);
     let request = RangeRequest { key, range_end, limit, ..Default::default() };
     let range: RangeResponse = etcd.call("KV/Range", &request).await.unwrap();
@@ -222,7 +226,7 @@ async fn a_range_of_many_keys_is_whole_over_both_protocols() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_range_beyond_the_largest_response_is_refused_by_name() {
+async fn a_range_above_the_response_limit_is_rejected_with_the_name_of_the_setting() {
     let bytes_max = u64::try_from(ANSWER_BYTES_MAX).unwrap();
     let etcd = Etcd::start_with(|config| config.etcd.range_bytes_max = bytes_max).await;
     for number in 0..2 {
@@ -235,7 +239,7 @@ async fn a_range_beyond_the_largest_response_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_gets_in_without_a_valid_token() {
+async fn a_request_without_a_valid_token_is_rejected() {
     let mut etcd = Etcd::start().await;
     let valid = etcd.token.take().unwrap();
     let refused = etcd.range().await.unwrap_err();
@@ -249,7 +253,7 @@ async fn nobody_gets_in_without_a_valid_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_is_good_for_tokens_until_it_is_changed() {
+async fn a_password_change_invalidates_the_old_password_and_its_tokens() {
     let mut etcd = Etcd::start().await;
     let (name, password) = ("ann".to_owned(), "first".to_owned());
     let add = AuthUserAddRequest { name: name.clone(), password, options: None };
@@ -267,13 +271,13 @@ async fn a_password_is_good_for_tokens_until_it_is_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_sends_watching_clients_to_another() {
+async fn a_stopping_node_ends_watches_with_unavailable() {
     use chainfire::etcd::wire::etcdserverpb::WatchCreateRequest;
     use chainfire::etcd::wire::etcdserverpb::watch_request::RequestUnion;
     let etcd = Etcd::start().await;
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    // Half-closed after the first message: the watch goes on.
+    // The watch continues although the client half-closes the stream after its first message.
     let watching = etcd.messages("Watch/Watch", &create);
     tokio::pin!(watching);
     let early = timeout(Duration::from_millis(200), &mut watching).await;

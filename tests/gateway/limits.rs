@@ -1,4 +1,4 @@
-//! What one client may take: bytes, time, connections.
+//! Limits on the bytes, time and connections that one client may use.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::gateway::support::{Server, read_response};
 const BODY_BYTES_MAX: usize = 1_536 * 1_024;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_is_taken_up_to_its_limit() {
+async fn a_body_is_accepted_up_to_its_limit() {
     let server = Server::start().await;
-    // The key counts as well.
+    // The key counts towards the limit.
     let largest = vec![b'v'; BODY_BYTES_MAX - 1];
-    server.ask("PUT", "/v1/keys/k", largest.clone()).await.done();
-    assert_eq!(server.ask("GET", "/v1/keys/k", "").await.done().body, largest);
+    server.call("PUT", "/v1/keys/k", largest.clone()).await.expect_ok();
+    assert_eq!(server.call("GET", "/v1/keys/k", "").await.expect_ok().body, largest);
     let too_large = (413, "EntityTooLarge".to_owned());
-    assert_eq!(server.ask("PUT", "/v1/keys/kk", largest).await.refusal(), too_large);
+    assert_eq!(server.call("PUT", "/v1/keys/kk", largest).await.refusal(), too_large);
     let over = vec![b'v'; BODY_BYTES_MAX + 1];
-    assert_eq!(server.ask("PUT", "/v1/keys/k", over.clone()).await.refusal(), too_large);
+    assert_eq!(server.call("PUT", "/v1/keys/k", over.clone()).await.refusal(), too_large);
 
     let chunked = |body: &[u8]| {
         let mut request = server.signed("PUT", "/v1/keys/k", body);
@@ -37,13 +37,13 @@ async fn a_body_is_taken_up_to_its_limit() {
         request
     };
     assert_eq!(server.send(&chunked(&over)).await.refusal(), too_large);
-    server.send(&chunked(b"short")).await.done();
-    assert_eq!(server.ask("GET", "/v1/keys/k", "").await.done().text(), "short");
+    server.send(&chunked(b"short")).await.expect_ok();
+    assert_eq!(server.call("GET", "/v1/keys/k", "").await.expect_ok().text(), "short");
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_head_is_taken_up_to_its_limits() {
+async fn a_request_head_is_accepted_up_to_its_limits() {
     let server = Server::start().await;
     let mut many = server.draft("GET", "/v1/keys/k", "");
     for number in 0..64 {
@@ -54,73 +54,74 @@ async fn a_head_is_taken_up_to_its_limits() {
     let long = server.draft("GET", "/v1/keys/k", "").header("x-long", &"v".repeat(17_000));
     assert_eq!(server.send(&server.sign(long)).await.refusal(), too_large);
     let target = format!("/v1/keys/k?{}", "a".repeat(8_200));
-    assert_eq!(server.ask("GET", &target, "").await.refusal(), too_large);
+    assert_eq!(server.call("GET", &target, "").await.refusal(), too_large);
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_carries_many_requests_and_ends_when_it_is_silent() {
+async fn a_connection_serves_many_requests_and_closes_when_idle() {
     let server = Server::start_with(|config| config.http.idle_timeout_ms = 300).await;
     let mut stream = TcpStream::connect(&server.host).await.expect("connected");
     for number in 0..5 {
         let request = server.signed("PUT", "/v1/keys/k", format!("{number}"));
         stream.write_all(&request.to_bytes()).await.expect("sent");
-        read_response(&mut stream).await.done();
+        read_response(&mut stream).await.expect_ok();
     }
-    // A refusal does not end it either.
+    // A rejected request does not close the connection.
     let refused = server.draft("GET", "/v1/keys/k", "");
     stream.write_all(&refused.to_bytes()).await.expect("sent");
     assert_eq!(read_response(&mut stream).await.status, 403);
     let request = server.signed("GET", "/v1/keys/k", "");
     stream.write_all(&request.to_bytes()).await.expect("sent");
-    assert_eq!(read_response(&mut stream).await.done().text(), "4");
+    assert_eq!(read_response(&mut stream).await.expect_ok().text(), "4");
     let end = soon(stream.read(&mut [0])).await;
     assert!(matches!(end, Ok(0) | Err(_)));
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_does_not_come_and_an_answer_that_is_not_taken_are_given_up() {
+async fn a_stalled_upload_and_an_unread_response_time_out() {
     let server = Server::start_with(|config| {
         config.http.request_timeout_ms = 500;
         config.http.ready_timeout_ms = 400;
     })
     .await;
-    // Its length is declared and its bytes stay out.
+    // The body is shorter than its declared length.
     let request = server.signed("PUT", "/v1/keys/k", "value");
     let bytes = request.to_bytes();
     let response = server.send_bytes(&bytes[..bytes.len() - 1]).await;
     assert_eq!(response.refusal(), (408, "RequestTimeout".to_owned()));
 
-    server.ask("PUT", "/v1/keys/k", vec![b'v'; BODY_BYTES_MAX - 1]).await.done();
+    server.call("PUT", "/v1/keys/k", vec![b'v'; BODY_BYTES_MAX - 1]).await.expect_ok();
     let mut stream = TcpStream::connect(&server.host).await.expect("connected");
     let request = server.signed("GET", "/v1/keys?prefix=", "");
-    // More answers than sockets hold, none of them read.
+    // The responses are never read, and exceed the socket buffers.
     for _ in 0..8 {
         stream.write_all(&request.to_bytes()).await.expect("sent");
     }
-    let given_up = async {
+    let timed_out = async {
         let counted = "{listener=\"http\",reason=\"timeout\"} 1";
         while !server.node.metrics().render().contains(counted) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    soon(given_up).await;
+    soon(timed_out).await;
     drop(stream);
     server.node.shutdown().await;
 }
 
-/// Sends bodies of so many bytes together, and none to its end: they leave room for small answers alone.
+/// Starts uploads of `left` bytes in total and finishes none. They leave only enough memory for
+/// small responses.
 async fn unfinished_bodies(server: &Server, mut left: usize) -> Vec<TcpStream> {
     let mut unfinished = Vec::new();
     while left > 0 {
         let body = vec![b'v'; left.min(BODY_BYTES_MAX)];
         left -= body.len();
-        // Its hash is declared, so its sender is known before it arrives.
+        // With a declared hash, the node can authenticate the request before the body arrives.
         let hash = chainfire::auth::hex::encode(&Sha256::digest(&body));
         let draft = server.draft("PUT", "/v1/keys/k", body).header("x-amz-content-sha256", &hash);
         let bytes = server.sign(draft).to_bytes();
-        let mut stream = TcpStream::connect(&server.host).await.expect("it listens");
+        let mut stream = TcpStream::connect(&server.host).await.expect("the node is listening");
         stream.write_all(&bytes[..bytes.len() - 1]).await.expect("sent");
         unfinished.push(stream);
     }
@@ -128,7 +129,7 @@ async fn unfinished_bodies(server: &Server, mut left: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_leases_than_there_is_memory_for_are_not_listed() {
+async fn a_lease_list_that_exceeds_the_free_memory_is_rejected() {
     let bytes_max = 16 * 1_024 * 1_024;
     let server = Server::start_with(|config| {
         config.http.bytes_max = bytes_max as u64;
@@ -136,12 +137,12 @@ async fn more_leases_than_there_is_memory_for_are_not_listed() {
     })
     .await;
     for _ in 0..64 {
-        server.post("/v1/lease/grant", r#"{"TTL": 600}"#).await.done();
+        server.post("/v1/lease/grant", r#"{"TTL": 600}"#).await.expect_ok();
     }
     let list = async || server.post("/v1/lease/leases", "{}").await;
-    list().await.done();
-    // A list that is asked for while bodies still arrive may take the room of one, which is refused then. So
-    // each try gives them longer.
+    list().await.expect_ok();
+    // A list request can take the memory of a body that is still arriving, and that upload is then
+    // rejected. Each attempt therefore gives the uploads more time.
     let refused = async {
         for pause_ms in (0..).step_by(500) {
             let unfinished = unfinished_bodies(&server, bytes_max - 1_000).await;
@@ -151,34 +152,34 @@ async fn more_leases_than_there_is_memory_for_are_not_listed() {
                 return (listed.refusal(), unfinished);
             }
         }
-        unreachable!("it goes on until it is refused")
+        unreachable!("the loop runs until the list is rejected")
     };
     let (refused, unfinished) = soon(refused).await;
     assert_eq!(refused, (503, "Overloaded".to_owned()));
-    server.post("/v1/lease/timetolive", r#"{"ID": "1"}"#).await.done();
+    server.post("/v1/lease/timetolive", r#"{"ID": "1"}"#).await.expect_ok();
     drop(unfinished);
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_is_refused_before_its_body_is_read() {
+async fn an_unauthenticated_request_is_rejected_before_its_body_is_read() {
     let server = Server::start().await;
     let mut request = server.draft("PUT", "/v1/keys/k", "");
     request = request.header("content-length", "1000000");
-    // Not a byte of the body was sent.
+    // No byte of the body is sent.
     let response = server.send(&request).await;
     assert_eq!(response.refusal(), (403, "MissingAuthenticationToken".to_owned()));
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_and_probes_ask_nobody_who_they_are_and_tell_no_key() {
+async fn metrics_and_probes_need_no_authentication_and_reveal_no_key() {
     let server = Server::start().await;
-    server.ask("PUT", "/v1/keys/very-secret-key", "very-secret-value").await.done();
+    server.call("PUT", "/v1/keys/very-secret-key", "very-secret-value").await.expect_ok();
     server.send(&server.draft("GET", "/v1/keys/very-secret-key", "")).await.refusal();
     for path in ["/metrics", "/livez", "/readyz", "/version", "/openapi.json"] {
         let response =
-            server.send(&server.bare("GET", path, "").without("x-amz-date")).await.done();
+            server.send(&server.bare("GET", path, "").without("x-amz-date")).await.expect_ok();
         assert_eq!(response.value("connection"), Some("close"));
         for secret in ["very-secret", server.signer.access_key_id()] {
             assert!(!response.text().contains(secret), "{path}");

@@ -1,21 +1,21 @@
-//! What operators see and do over HTTP, and the console, which lives on it.
+//! The management routes, and the console that uses them.
 
 use chainfire::auth::{SecretKey, Signer};
 use chainfire::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::gateway::support::{OperationResponse, Server};
+use crate::gateway::support::{Response, Server};
 
-async fn ask(server: &Server, method: &str, target: &str, body: &Value) -> OperationResponse {
+async fn call(server: &Server, method: &str, target: &str, body: &Value) -> Response {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    server.ask(method, target, body).await
+    server.call(method, target, body).await
 }
 
 async fn get(server: &Server, target: &str) -> Value {
-    ask(server, "GET", target, &Value::Null).await.done().json()
+    call(server, "GET", target, &Value::Null).await.expect_ok().json()
 }
 
-/// The entries of all pages of a tree, folders with a `>`.
+/// Returns the entries of all pages of a tree. Folders are prefixed with `>`.
 async fn tree(server: &Server, parameters: &str) -> Vec<String> {
     let (mut found, mut after) = (Vec::new(), String::new());
     loop {
@@ -48,13 +48,13 @@ async fn tree(server: &Server, parameters: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_store_is_a_tree_page_by_page_at_any_revision() {
+async fn the_tree_is_listed_in_pages_at_any_revision() {
     let server = Server::start().await;
     for key in ["a/b", "a/b/c", "a/d/e", "b", "z"] {
-        server.ask("PUT", &format!("/v1/keys/{key}"), "12345").await.done();
+        server.call("PUT", &format!("/v1/keys/{key}"), "12345").await.expect_ok();
     }
     let revision = get(&server, "/v1/tree").await["revision"].as_u64().expect("a revision");
-    server.ask("DELETE", "/v1/keys/b", "").await.done();
+    server.call("DELETE", "/v1/keys/b", "").await.expect_ok();
     assert_eq!(tree(&server, "separator=%2F").await, [">a/", "z"]);
     let before = format!("revision={revision}&separator=%2F");
     assert_eq!(tree(&server, &before).await, [">a/", "b", "z"]);
@@ -63,30 +63,30 @@ async fn the_store_is_a_tree_page_by_page_at_any_revision() {
     let page = get(&server, "/v1/tree?prefix=z").await;
     assert_eq!(page["entries"][0]["bytes"], 5);
     for wrong in ["limit=0", "limit=1001", "limt=1", "revision=x"] {
-        let refused = ask(&server, "GET", &format!("/v1/tree?{wrong}"), &Value::Null).await;
+        let refused = call(&server, "GET", &format!("/v1/tree?{wrong}"), &Value::Null).await;
         assert_eq!(refused.refusal(), (400, "InvalidRequest".to_owned()), "{wrong}");
     }
     server.node.shutdown().await;
 }
 
-/// Makes a key that reads `app/` for some seconds.
+/// Creates a temporary access key that can only read `app/`.
 async fn link(server: &Server, ends_in_seconds: u64) -> Signer {
     let range = json!({"key": "YXBwLw==", "range_end": "YXBwMA=="});
     let link = json!({"user": "root", "ends_in_seconds": ends_in_seconds, "only_reads": range});
-    let made = ask(server, "POST", "/v1/access-keys", &link).await.done().json();
-    let text = |name: &str| made[name].as_str().expect("a text").to_owned();
+    let created = call(server, "POST", "/v1/access-keys", &link).await.expect_ok().json();
+    let text = |name: &str| created[name].as_str().expect("a text").to_owned();
     let secret = SecretKey::new(text("secret_access_key"));
     Signer::new(text("access_key_id"), secret, text("cluster_name"), "chainfire")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_ends_with_its_key_when_nothing_happens_too() {
+async fn an_idle_watch_ends_when_its_access_key_expires() {
     let server = Server::start().await;
-    // Long enough for a slow machine to begin.
+    // The key must not expire before a slow machine has started the watch.
     let signer = link(&server, 8).await;
     let request = server.draft("GET", "/v1/watch?prefix=app%2F", "");
-    // The whole response: it has an end.
-    let watched = server.send(&server.sign_by(&signer, request)).await.done();
+    // `send` reads the whole response, so it returns only if the watch ends.
+    let watched = server.send(&server.sign_by(&signer, request)).await.expect_ok();
     assert!(watched.text().contains("\"code\":\"AccessDenied\""), "{}", watched.text());
     server.node.shutdown().await;
 }
@@ -94,9 +94,9 @@ async fn a_watch_ends_with_its_key_when_nothing_happens_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_reads_its_prefix_and_does_nothing_else() {
     let server = Server::start().await;
-    server.ask("PUT", "/v1/keys/app/a", "1").await.done();
-    server.ask("PUT", "/v1/keys/other", "2").await.done();
-    // More than the two keys that last.
+    server.call("PUT", "/v1/keys/app/a", "1").await.expect_ok();
+    server.call("PUT", "/v1/keys/other", "2").await.expect_ok();
+    // Temporary keys do not count towards the limit of two permanent keys.
     for _ in 0..3 {
         link(&server, 600).await;
     }
@@ -105,14 +105,14 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
         let request = server.draft(method, target, body);
         server.send(&server.sign_by(&signer, request)).await
     };
-    assert_eq!(as_link("GET", "/v1/keys/app/a", "").await.done().body, b"1");
-    let who = as_link("GET", "/v1/whoami", "").await.done().json();
+    assert_eq!(as_link("GET", "/v1/keys/app/a", "").await.expect_ok().body, b"1");
+    let who = as_link("GET", "/v1/whoami", "").await.expect_ok().json();
     assert_eq!((&who["user"], &who["only_reads"]["key"]), (&json!("root"), &json!("YXBwLw==")));
-    assert_eq!(who["roles"], json!([]), "whoever has a link learns nothing of its maker");
-    // Wherever a page is asked to begin, it shows no key from outside.
+    assert_eq!(who["roles"], json!([]), "a link does not reveal its creator's roles");
+    // No value of `after` reveals a key outside the prefix.
     for after in ["%00", "a", "app", "app%2Fa", "b", "zz%2Fz"] {
         let target = format!("/v1/tree?after={after}&prefix=app%2F");
-        let page = as_link("GET", &target, "").await.done().json();
+        let page = as_link("GET", &target, "").await.expect_ok().json();
         let keys = page["entries"].as_array().unwrap().iter().map(|entry| &entry["key"]);
         assert!(keys.clone().all(|key| key == "YXBwL2E="), "{after}: {page}");
     }
@@ -130,11 +130,12 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
         let refused = as_link(method, target, body).await;
         assert_eq!(refused.refusal(), (403, "AccessDenied".to_owned()), "{method} {target}");
     }
-    // Somebody can still administer the cluster: a temporary key does not count.
+    // The last permanent root key cannot be disabled. Temporary keys do not count as a replacement.
     let keys = get(&server, "/v1/access-keys?user=root").await;
-    let lasting = keys["records"].as_array().unwrap().iter().find(|key| key["temporary"] == false);
-    let disable = json!({"change": "disable-key", "id": lasting.expect("the first key")["id"]});
-    let refused = ask(&server, "POST", "/v1/access", &disable).await;
+    let permanent =
+        keys["records"].as_array().unwrap().iter().find(|key| key["temporary"] == false);
+    let disable = json!({"change": "disable-key", "id": permanent.expect("the first key")["id"]});
+    let refused = call(&server, "POST", "/v1/access", &disable).await;
     assert_eq!(refused.status, 400, "{}", refused.text());
     server.node.shutdown().await;
 }
@@ -142,7 +143,7 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     let server = Server::start().await;
-    let written = server.ask("PUT", "/v1/keys/app/a", "1").await.done().json();
+    let written = server.call("PUT", "/v1/keys/app/a", "1").await.expect_ok().json();
     let revision: u64 = written["header"]["revision"].as_str().unwrap().parse().unwrap();
     let nodes = get(&server, "/v1/nodes").await;
     assert_eq!(
@@ -153,22 +154,23 @@ async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     assert_eq!(get(&server, "/v1/rates").await["step_seconds"], 30);
     assert_eq!(get(&server, "/v1/joins").await, json!([]));
 
-    let lease = ask(&server, "POST", "/v1/lease/grant", &json!({"TTL": 600})).await.done().json();
+    let lease =
+        call(&server, "POST", "/v1/lease/grant", &json!({"TTL": 600})).await.expect_ok().json();
     let put = json!({"key": "YQ==", "value": "", "lease": lease["ID"]});
-    ask(&server, "POST", "/v1/kv/put", &put).await.done();
+    call(&server, "POST", "/v1/kv/put", &put).await.expect_ok();
     let leases = get(&server, "/v1/leases").await;
     assert_eq!(leases["leases"][0]["id"], lease["ID"]);
     assert_eq!((&leases["leases"][0]["keys"], &leases["more"]), (&json!(["YQ=="]), &json!(false)));
 
-    // Lines are written soon, not at once.
+    // Audit records are written asynchronously.
     let line = eventually("the put is audited", async || {
         get(&server, &format!("/v1/audit?revision={revision}")).await["lines"].get(0).cloned()
     })
     .await;
     assert_eq!((&line["user"], &line["action"]), (&json!("root"), &json!("put")));
-    // A transaction that changes nothing made no revision, though it is answered with one.
+    // A transaction that changes nothing creates no revision, although its response has one.
     let nothing = json!({"success": [{"request_delete_range": {"key": "bm9uZQ=="}}]});
-    ask(&server, "POST", "/v1/kv/txn", &nothing).await.done();
+    call(&server, "POST", "/v1/kv/txn", &nothing).await.expect_ok();
     let newest = eventually("the transaction is audited", async || {
         let newest = get(&server, "/v1/audit?limit=1").await;
         (newest["lines"][0]["action"] == "txn").then_some(newest)
@@ -180,31 +182,31 @@ async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     assert!(newest["before"].as_u64().is_some_and(|before| before > 0), "{newest}");
 
     let joining = json!({"change": "expect", "peer_addr": "127.0.0.1:9", "learner": true});
-    let expected = ask(&server, "POST", "/v1/members", &joining).await.done().json();
+    let expected = call(&server, "POST", "/v1/members", &joining).await.expect_ok().json();
     let joins = get(&server, "/v1/joins").await;
     assert_eq!((&joins[0]["id"], &joins[0]["phase"]), (&expected["node_id"], &json!("expected")));
     let lost = json!({"user": "root", "ends_in_seconds": 60, "only_reads": null});
-    assert_eq!(ask(&server, "POST", "/v1/access-keys", &lost).await.refusal().0, 400);
+    assert_eq!(call(&server, "POST", "/v1/access-keys", &lost).await.refusal().0, 400);
     let unknown = json!({"change": "promote", "node": "nobody", "fast": true});
-    assert_eq!(ask(&server, "POST", "/v1/members", &unknown).await.refusal().0, 400);
+    assert_eq!(call(&server, "POST", "/v1/members", &unknown).await.refusal().0, 400);
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_is_shown_backups_and_administration_and_names_members_by_id() {
+async fn the_console_api_reports_backups_and_audit_records_and_accepts_member_ids() {
     let server = Server::start_with(|config| {
         config.name = "2".to_owned();
         config.backup.directory = Some(config.data_dir.with_file_name("missing"));
         config.backup.every_seconds = 3_600;
     })
     .await;
-    let change = async |change: Value| ask(&server, "POST", "/v1/members", &change).await;
-    change(json!({"change": "expect", "peer_addr": "127.0.0.1:9"})).await.done();
+    let change = async |change: Value| call(&server, "POST", "/v1/members", &change).await;
+    change(json!({"change": "expect", "peer_addr": "127.0.0.1:9"})).await.expect_ok();
     let ambiguous = change(json!({"change": "cancel", "node": "2"})).await;
     assert!(ambiguous.text().contains("2 is ambiguous"), "{}", ambiguous.text());
-    let cancelled = change(json!({"change": "cancel", "node": "id:2"})).await.done();
+    let cancelled = change(json!({"change": "cancel", "node": "id:2"})).await.expect_ok();
     assert_eq!(cancelled.json()["node_id"], 2);
-    server.ask("PUT", "/v1/keys/a", "value").await.done();
+    server.call("PUT", "/v1/keys/a", "value").await.expect_ok();
     let backup = eventually("the backup fails and the cancellation is audited", async || {
         let backup = get(&server, "/v1/nodes").await[0]["backup"].clone();
         let audit = get(&server, "/v1/audit?kind=administration").await;
@@ -218,7 +220,7 @@ async fn the_console_is_shown_backups_and_administration_and_names_members_by_id
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_is_open_to_everybody_and_knows_nothing() {
+async fn the_console_is_served_without_authentication_and_contains_no_data() {
     let server = Server::start().await;
     let port = server.node.http_addr().port();
     let open = async |target: &str, headers: &[(&str, &str)]| {
@@ -229,14 +231,14 @@ async fn the_console_is_open_to_everybody_and_knows_nothing() {
         server.send(&request).await
     };
     assert_eq!(server.node.console_url(), Some(format!("http://localhost:{port}/ui/")));
-    let page = open("/ui/", &[]).await.done();
+    let page = open("/ui/", &[]).await.expect_ok();
     let policy = page.value("content-security-policy").expect("a policy");
     assert!(policy.starts_with("default-src 'none'; script-src 'self';"), "{policy}");
     assert!(page.text().contains("console.js"), "{}", page.text());
     let tag = page.value("etag").expect("a tag");
     assert_eq!(open("/ui/", &[("if-none-match", tag)]).await.status, 304);
     assert_eq!(open("/ui", &[]).await.value("location"), Some("/ui/"));
-    let cluster = open("/ui/cluster.json", &[]).await.done().json();
+    let cluster = open("/ui/cluster.json", &[]).await.expect_ok().json();
     assert_eq!(cluster, json!({"cluster_name": "chainfire", "authentication": true}));
     assert_eq!(open("/ui/nothing", &[]).await.status, 404);
     server.node.shutdown().await;

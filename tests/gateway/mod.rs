@@ -1,4 +1,4 @@
-//! The HTTP gateway of a real node, asked over sockets with raw requests.
+//! The HTTP gateway of a real node, tested with raw requests over sockets.
 
 mod audit;
 mod conditions;
@@ -7,7 +7,7 @@ mod etcd_clients;
 mod keys;
 mod limits;
 mod manage;
-mod open;
+mod no_auth;
 mod openapi;
 mod refused;
 mod replay;

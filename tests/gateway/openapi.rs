@@ -1,4 +1,4 @@
-//! The description is true: it names every route and no other, and its examples work.
+//! The OpenAPI document lists exactly the existing routes, and its examples work.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ fn description() -> Value {
 }
 
 #[test]
-fn it_names_every_route_and_method_and_no_other() {
+fn the_document_lists_exactly_the_existing_routes_and_methods() {
     let description = description();
     let paths = description["paths"].as_object().expect("paths");
     let described: BTreeSet<_> = paths
@@ -30,7 +30,7 @@ fn it_names_every_route_and_method_and_no_other() {
     assert_eq!(described, routed);
 }
 
-/// Whether a value is of a schema, as far as ours say anything.
+/// Checks a value against a schema. Supports only the keywords that our schemas use.
 fn check(root: &Value, schema: &Value, value: &Value, place: &str) {
     if let Some(reference) = schema["$ref"].as_str() {
         let pointer = reference.strip_prefix('#').expect("within the description");
@@ -68,7 +68,7 @@ fn check(root: &Value, schema: &Value, value: &Value, place: &str) {
     }
 }
 
-/// The target of an operation with the examples of its parameters, and its example of a body.
+/// Returns an operation's target, filled in with its example parameters, and its example body.
 fn example(path: &str, operation: &Value) -> (String, Vec<u8>) {
     let mut target = path.to_owned();
     for parameter in operation["parameters"].as_array().into_iter().flatten() {
@@ -92,11 +92,11 @@ fn example(path: &str, operation: &Value) -> (String, Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_examples_are_answered_as_it_says() {
+async fn the_examples_get_responses_that_match_their_schemas() {
     let server = Server::start().await;
     let root = description();
     let mut routes = ROUTES.to_vec();
-    // What the others read is stored first, and deleted last.
+    // Writes run first and deletes last, so that the reads find their data.
     routes.sort_by_key(|(method, _)| {
         ["PUT", "POST", "GET", "DELETE"].iter().position(|m| m == method)
     });
@@ -110,12 +110,12 @@ async fn its_examples_are_answered_as_it_says() {
             let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
             check(&root, schema, &json, &format!("{path}: the request"));
         }
-        let response = server.ask(method, &target, body).await.done();
+        let response = server.call(method, &target, body).await.expect_ok();
         let kind = response.value("content-type").expect("a type");
         let described = &operation["responses"]["200"]["content"][kind]["schema"];
-        assert!(!described.is_null(), "{method} {path} answers {kind}");
+        assert!(!described.is_null(), "{method} {path} returns {kind}");
         if kind == "application/json" {
-            check(&root, described, &response.json(), &format!("{path}: the answer"));
+            check(&root, described, &response.json(), &format!("{path}: the response"));
         }
     }
     let problem = server.send(&server.draft("GET", "/v1/keys/k", "")).await.json();

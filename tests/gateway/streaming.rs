@@ -1,9 +1,10 @@
-//! Bodies that are signed in pieces, or not at all, on every route and in every way of asking.
+//! Chunk-signed and unsigned payloads are rejected on every route, with every form of
+//! authentication.
 
 use chainfire::auth::Presign;
 use chainfire::http::gateway::ROUTES;
 
-use crate::gateway::support::{Request, Server, ahead};
+use crate::gateway::support::{Request, Server, seconds_from_now};
 
 const PAYLOADS: [&str; 7] = [
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
@@ -15,8 +16,14 @@ const PAYLOADS: [&str; 7] = [
     "UNSIGNED-PAYLOAD",
 ];
 
-/// The same request with its credentials in the header, in the query, and with none.
-fn ways(server: &Server, method: &str, path: &str, payload: &str) -> [(Request, &'static str); 3] {
+/// Returns the request with credentials in the header, in the query, and without any. Each comes
+/// with its expected error code.
+fn variants(
+    server: &Server,
+    method: &str,
+    path: &str,
+    payload: &str,
+) -> [(Request, &'static str); 3] {
     let body = "5;chunk-signature=0\r\nvalue\r\n0;chunk-signature=0\r\n\r\n";
     let draft = server.draft(method, path, body).header("x-amz-content-sha256", payload);
     let url = Presign {
@@ -25,7 +32,7 @@ fn ways(server: &Server, method: &str, path: &str, payload: &str) -> [(Request, 
         query: &[(b"X-Amz-Content-Sha256", payload.as_bytes())],
         expires_seconds: 60,
     };
-    let target = server.signer.presign(&url, ahead(0));
+    let target = server.signer.presign(&url, seconds_from_now(0));
     let presigned = server.bare(method, &target, body).without("x-amz-date");
     let in_query = if method == "GET" { "XAmzContentSHA256Mismatch" } else { "AccessDenied" };
     [
@@ -36,18 +43,18 @@ fn ways(server: &Server, method: &str, path: &str, payload: &str) -> [(Request, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn are_refused_everywhere() {
+async fn streaming_and_unsigned_payloads_are_rejected_on_every_route() {
     let server = Server::start().await;
     for (method, path) in ROUTES {
         let path = path.replace("{key}", "k");
         for payload in PAYLOADS {
-            for (request, code) in ways(&server, method, &path, payload) {
+            for (request, code) in variants(&server, method, &path, payload) {
                 let response = server.send(&request).await;
                 assert_eq!(response.refusal().1, code, "{method} {path} {payload}");
             }
         }
     }
-    let response = server.ask("GET", "/v1/keys?prefix=", "").await.done();
+    let response = server.call("GET", "/v1/keys?prefix=", "").await.expect_ok();
     assert_eq!(response.json().get("count"), None, "nothing was written");
     server.node.shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! A node, a signer, and HTTP by hand: what is sent is what a test says, byte for byte.
+//! A node, a signer and a minimal HTTP client that sends exactly the bytes that a test specifies.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-/// The configuration of a node that takes free ports.
+/// Returns the configuration of a node that listens on free ports.
 pub fn config(directory: &Path) -> NodeConfig {
     NodeConfig::for_test(directory.join("data"))
 }
@@ -22,7 +22,7 @@ pub fn config(directory: &Path) -> NodeConfig {
 pub struct Server {
     pub directory: TempDir,
     pub node: Node,
-    /// The `host` header, and where it listens.
+    /// The address of the HTTP listener, which is also the `host` header.
     pub host: String,
     pub signer: Signer,
 }
@@ -32,7 +32,7 @@ impl Server {
         Self::start_with(|_| ()).await
     }
 
-    /// Starts a node and waits until it takes writes that are signed now.
+    /// Starts a node and waits until it accepts newly signed writes.
     pub async fn start_with(edit: impl FnOnce(&mut NodeConfig)) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let mut config = config(directory.path());
@@ -41,7 +41,7 @@ impl Server {
         let file = directory.path().join("data/root-credentials.toml");
         let signer = match Credentials::load(&file) {
             Ok(credentials) => credentials.signer("chainfire"),
-            // A node without authentication has none.
+            // A node without authentication writes no credentials.
             Err(_) => {
                 Signer::new("none", SecretKey::new("none".to_owned()), "chainfire", "chainfire")
             }
@@ -49,14 +49,14 @@ impl Server {
         Self { directory, host: node.http_addr().to_string(), node, signer }
     }
 
-    /// A request that is complete but for its signature. No two are the same.
+    /// Returns an unsigned request with a unique nonce.
     pub fn draft(&self, method: &str, target: &str, body: impl Into<Vec<u8>>) -> Request {
         static NONCE: AtomicU64 = AtomicU64::new(0);
         let nonce = NONCE.fetch_add(1, Ordering::Relaxed);
         self.bare(method, target, body).header("x-chainfire-nonce", &nonce.to_string())
     }
 
-    /// The same without what makes it different from others.
+    /// Returns an unsigned request without a nonce.
     pub fn bare(&self, method: &str, target: &str, body: impl Into<Vec<u8>>) -> Request {
         let headers = vec![("host".to_owned(), self.host.clone())];
         let request = Request {
@@ -72,7 +72,7 @@ impl Server {
         self.sign_by(&self.signer, request)
     }
 
-    /// Signs over every header there is.
+    /// Signs the request, including all of its headers.
     pub fn sign_by(&self, signer: &Signer, request: Request) -> Request {
         let headers: Vec<_> =
             request.headers.iter().map(|(name, value)| (&name[..], value.as_bytes())).collect();
@@ -87,44 +87,40 @@ impl Server {
         self.sign(self.draft(method, target, body))
     }
 
-    pub async fn send(&self, request: &Request) -> OperationResponse {
+    pub async fn send(&self, request: &Request) -> Response {
         self.send_bytes(&request.to_bytes()).await
     }
 
-    pub async fn send_bytes(&self, bytes: &[u8]) -> OperationResponse {
+    pub async fn send_bytes(&self, bytes: &[u8]) -> Response {
         send_bytes_to(&self.host, bytes).await
     }
 
-    pub async fn ask(
-        &self,
-        method: &str,
-        target: &str,
-        body: impl Into<Vec<u8>>,
-    ) -> OperationResponse {
+    pub async fn call(&self, method: &str, target: &str, body: impl Into<Vec<u8>>) -> Response {
         self.send(&self.signed(method, target, body)).await
     }
 
     /// Sends JSON to one of etcd's routes.
-    pub async fn post(&self, target: &str, body: &str) -> OperationResponse {
-        self.ask("POST", target, body).await
+    pub async fn post(&self, target: &str, body: &str) -> Response {
+        self.call("POST", target, body).await
     }
 }
 
-/// Sends to an address, whatever the request says of its host.
-pub async fn send_bytes_to(address: &str, bytes: &[u8]) -> OperationResponse {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    // A node that refuses a request need not read all of it.
+/// Sends raw bytes to `address`, regardless of the request's `host` header.
+pub async fn send_bytes_to(address: &str, bytes: &[u8]) -> Response {
+    let mut stream = TcpStream::connect(address).await.expect("the node is listening");
+    // A node that rejects a request may close the connection before it has read all of it.
     let _ = stream.write_all(bytes).await;
-    // The response to a HEAD has the length of a body, and no body.
+    // The response to a HEAD request has a content length but no body.
     let has_body = !bytes.starts_with(b"HEAD ");
-    soon(read_to_its_end(&mut stream, has_body)).await
+    soon(read_full_response(&mut stream, has_body)).await
 }
 
 pub async fn start_node(config: NodeConfig) -> Node {
     let node = Node::start(config).await.expect("the node starts");
     soon(node.ready()).await.expect("ready");
     let started = now();
-    // Dates have whole seconds, and one of the node's first second may be from before.
+    // Dates have a resolution of one second, so a request in the node's first second may appear to
+    // predate its start.
     eventually("the next second", async || now() > started).await;
     node
 }
@@ -133,8 +129,8 @@ pub fn now() -> AmzDate {
     AmzDate::from_unix(clock::wall())
 }
 
-/// So many seconds from now.
-pub fn ahead(seconds: i64) -> AmzDate {
+/// Returns the current time plus `seconds`.
+pub fn seconds_from_now(seconds: i64) -> AmzDate {
     let now = i64::try_from(clock::wall().as_secs()).expect("a time");
     AmzDate::from_unix(Duration::from_secs(u64::try_from(now + seconds).expect("a time")))
 }
@@ -183,13 +179,13 @@ impl Request {
 }
 
 #[derive(Clone, Debug)]
-pub struct OperationResponse {
+pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl OperationResponse {
+impl Response {
     pub fn value(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n == name).map(|(_, value)| &value[..])
     }
@@ -202,27 +198,27 @@ impl OperationResponse {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// The status with the error's code.
+    /// Returns the status and the error code.
     pub fn refusal(&self) -> (u16, String) {
         let code = self.json()["code"].as_str().map(str::to_owned);
-        (self.status, code.unwrap_or_else(|| panic!("no refusal: {self:?}")))
+        (self.status, code.unwrap_or_else(|| panic!("not an error: {self:?}")))
     }
 
-    pub fn done(self) -> Self {
+    pub fn expect_ok(self) -> Self {
         assert_eq!(self.status, 200, "{}", String::from_utf8_lossy(&self.body));
         self
     }
 }
 
-/// Reads one answer and leaves the connection open.
-pub async fn read_response(stream: &mut TcpStream) -> OperationResponse {
-    soon(read_to_its_end(stream, true)).await
+/// Reads one response and leaves the connection open.
+pub async fn read_response(stream: &mut TcpStream) -> Response {
+    soon(read_full_response(stream, true)).await
 }
 
-async fn read_to_its_end(stream: &mut TcpStream, has_body: bool) -> OperationResponse {
+async fn read_full_response(stream: &mut TcpStream, has_body: bool) -> Response {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        head.push(stream.read_u8().await.expect("a whole head"));
+        head.push(stream.read_u8().await.expect("a complete head"));
     }
     let head = String::from_utf8(head).expect("text");
     let mut lines = head.lines();
@@ -231,14 +227,14 @@ async fn read_to_its_end(stream: &mut TcpStream, has_body: bool) -> OperationRes
     let headers: Vec<_> = lines.filter_map(split).collect();
     let length = headers.iter().find(|(name, _)| name == "content-length" && has_body);
     let mut body = vec![0; length.map_or(0, |(_, length)| length.parse().unwrap())];
-    stream.read_exact(&mut body).await.expect("a whole body");
+    stream.read_exact(&mut body).await.expect("a complete body");
     if headers.iter().any(|(name, value)| name == "transfer-encoding" && value == "chunked") {
         body = read_chunks(stream).await;
     }
-    OperationResponse { status, headers, body }
+    Response { status, headers, body }
 }
 
-/// Reads a body without a length, up to its empty chunk.
+/// Reads a chunked body up to its final, empty chunk.
 async fn read_chunks(stream: &mut TcpStream) -> Vec<u8> {
     let (mut stream, mut body) = (BufReader::new(stream), Vec::new());
     loop {
@@ -247,7 +243,7 @@ async fn read_chunks(stream: &mut TcpStream) -> Vec<u8> {
         let size = usize::from_str_radix(size.trim_end(), 16).expect("the size of a chunk");
         let begin = body.len();
         body.resize(begin + size + 2, 0);
-        stream.read_exact(&mut body[begin..]).await.expect("a whole chunk");
+        stream.read_exact(&mut body[begin..]).await.expect("a complete chunk");
         body.truncate(begin + size);
         if size == 0 {
             return body;

@@ -1,13 +1,13 @@
-//! Over HTTP a user may do what its roles grant, and nothing else.
+//! Authorization over HTTP: a user can do only what its roles grant.
 
 use chainfire::auth::{Credentials, SecretKey, Signer};
 use chainfire::client::Client;
 use chainfire::types::access::{Permission, PermissionKind};
 use chainfire::types::{AccessOperation, KeyRange};
 
-use crate::gateway::support::{OperationResponse, Server};
+use crate::gateway::support::{Response, Server};
 
-/// ann reads what begins with `app/` and writes the key `app/hers`.
+/// Creates the user `ann`, who can read the prefix `app/` and write the key `app/hers`.
 async fn ann(server: &Server) -> Signer {
     let root = server.directory.path().join("data/root-credentials.toml");
     let root = Credentials::load(&root).unwrap();
@@ -39,44 +39,44 @@ async fn ann(server: &Server) -> Signer {
     )
 }
 
-fn denied(response: &OperationResponse) {
+fn assert_denied(response: &Response) {
     let (status, code) = response.refusal();
     assert_eq!((status, code.as_str()), (403, "AccessDenied"), "{}", response.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_does_what_its_roles_grant_and_nothing_else() {
+async fn a_user_can_do_only_what_its_roles_grant() {
     let server = Server::start().await;
     let ann = ann(&server).await;
     for key in ["app/hers", "app/theirs", "other"] {
-        server.ask("PUT", &format!("/v1/keys/{key}"), "secret-value").await.done();
+        server.call("PUT", &format!("/v1/keys/{key}"), "secret-value").await.expect_ok();
     }
-    let ask = async |method: &str, target: &str, body: &str| {
+    let call = async |method: &str, target: &str, body: &str| {
         let request = server.sign_by(&ann, server.draft(method, target, body));
         server.send(&request).await
     };
 
-    let read = ask("GET", "/v1/keys/app/theirs", "").await.done();
+    let read = call("GET", "/v1/keys/app/theirs", "").await.expect_ok();
     assert_eq!(read.body, b"secret-value");
-    ask("PUT", "/v1/keys/app/hers", "changed").await.done();
-    let listed = ask("GET", "/v1/keys/app/?prefix=true", "").await;
-    assert_eq!(listed.status, 400, "an empty last segment is asked for in a body");
+    call("PUT", "/v1/keys/app/hers", "changed").await.expect_ok();
+    let listed = call("GET", "/v1/keys/app/?prefix=true", "").await;
+    assert_eq!(listed.status, 400, "a path cannot end in an empty segment");
     // `app/` to `app0`, in base64.
     let range = r#"{"key":"YXBwLw==","range_end":"YXBwMA=="}"#;
-    assert_eq!(ask("POST", "/v1/kv/range", range).await.done().json()["count"], "2");
+    assert_eq!(call("POST", "/v1/kv/range", range).await.expect_ok().json()["count"], "2");
 
     for (method, target, body) in [
         ("GET", "/v1/keys/other", ""),
         ("PUT", "/v1/keys/other", "x"),
         ("PUT", "/v1/keys/app/theirs", "x"),
         ("DELETE", "/v1/keys/app/theirs", ""),
-        // Everything, and one key more than is hers.
+        // The whole key space, and ranges that extend beyond her permission.
         ("POST", "/v1/kv/range", r#"{"key":"AA==","range_end":"AA=="}"#),
         ("POST", "/v1/kv/range", r#"{"key":"YXBwLw==","range_end":"YXBwMQ=="}"#),
         ("POST", "/v1/kv/range", r#"{"key":"YXBwLw==","range_end":"YXBwMQ==","count_only":true}"#),
         ("POST", "/v1/kv/deleterange", r#"{"key":"YXBwLw==","range_end":"YXBwMA=="}"#),
         ("POST", "/v1/kv/put", r#"{"key":"b3RoZXI=","value":"eA=="}"#),
-        // A compare reads, and what is not done counts as what is.
+        // A compare needs read permission, and the branch that is not taken is checked too.
         (
             "POST",
             "/v1/kv/txn",
@@ -89,8 +89,8 @@ async fn a_user_does_what_its_roles_grant_and_nothing_else() {
         ),
         ("POST", "/v1/kv/compaction", r#"{"revision":"1"}"#),
     ] {
-        let response = ask(method, target, body).await;
-        denied(&response);
+        let response = call(method, target, body).await;
+        assert_denied(&response);
         assert!(!response.text().contains("secret-value"), "{method} {target}");
     }
     let link = |path: &'static [u8]| {
@@ -106,10 +106,10 @@ async fn a_user_does_what_its_roles_grant_and_nothing_else() {
         let request = server.bare("GET", &target, "").without("x-amz-date");
         server.send(&request).await
     };
-    followed(link(b"/v1/keys/app/theirs")).await.done();
-    denied(&followed(link(b"/v1/keys/other")).await);
+    followed(link(b"/v1/keys/app/theirs")).await.expect_ok();
+    assert_denied(&followed(link(b"/v1/keys/other")).await);
     for key in ["app/theirs", "other"] {
-        let kept = server.ask("GET", &format!("/v1/keys/{key}"), "").await.done();
+        let kept = server.call("GET", &format!("/v1/keys/{key}"), "").await.expect_ok();
         assert_eq!(kept.body, b"secret-value", "{key}");
     }
     server.node.shutdown().await;

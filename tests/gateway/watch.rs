@@ -1,4 +1,4 @@
-//! Following changes over HTTP, as lines and as Server-Sent Events, and leases.
+//! Watches over HTTP, as JSON lines and as Server-Sent Events, and the lease routes.
 
 use chainfire::wait::WAIT_MAX;
 use serde_json::{Value, json};
@@ -8,20 +8,20 @@ use tokio::time::timeout;
 
 use crate::gateway::support::{Request, Server};
 
-/// A response that does not end.
-struct Endless {
+/// A streaming response.
+struct WatchStream {
     stream: TcpStream,
     read: String,
 }
 
-impl Endless {
+impl WatchStream {
     async fn open(server: &Server, request: &Request) -> Self {
-        let mut stream = TcpStream::connect(&server.host).await.expect("it listens");
+        let mut stream = TcpStream::connect(&server.host).await.expect("the node is listening");
         stream.write_all(&request.to_bytes()).await.expect("sent");
         Self { stream, read: String::new() }
     }
 
-    /// Reads on until `text` has come; returns everything up to its end.
+    /// Reads until `text` arrives, and returns everything up to and including it.
     async fn until(&mut self, text: &str) -> String {
         let mut piece = [0; 4_096];
         loop {
@@ -36,7 +36,7 @@ impl Endless {
         }
     }
 
-    /// The next line that is an object of JSON.
+    /// Reads the next line that is a JSON object.
     async fn line(&mut self) -> Value {
         self.until("{").await;
         let rest = self.until("\n").await;
@@ -45,16 +45,16 @@ impl Endless {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_come_as_lines_and_go_on_from_where_they_were() {
+async fn a_watch_streams_events_and_resumes_from_the_last_event_id() {
     let server = Server::start().await;
     let request = server.signed("GET", "/v1/watch?prefix=w%2F&prev", "");
-    let mut lines = Endless::open(&server, &request).await;
+    let mut lines = WatchStream::open(&server, &request).await;
     let head = lines.until("\r\n\r\n").await;
     assert!(head.starts_with("HTTP/1.1 200") && head.contains("application/x-ndjson"), "{head}");
     for value in ["one", "two"] {
-        server.ask("PUT", "/v1/keys/w/a", value).await.done();
+        server.call("PUT", "/v1/keys/w/a", value).await.expect_ok();
     }
-    server.ask("DELETE", "/v1/keys/w/a", "").await.done();
+    server.call("DELETE", "/v1/keys/w/a", "").await.expect_ok();
     let mut events = Vec::new();
     let mut last = 0;
     while events.len() < 3 {
@@ -65,26 +65,26 @@ async fn changes_come_as_lines_and_go_on_from_where_they_were() {
     assert_eq!(events[1]["prev_kv"]["value"], "b25l", "one");
     assert_eq!((&events[2]["type"], &events[2]["kv"]["key"]), (&json!("DELETE"), &json!("dy9h")));
 
-    // A browser that lost the connection after the first change sends the number of its revision.
+    // A browser that was disconnected after the first event sends that event's revision.
     let request = server.draft("GET", "/v1/watch?prefix=w%2F", "");
     let request = request.header("accept", "text/event-stream");
     let request = server.sign(request).header("last-event-id", &(last - 2).to_string());
-    let mut events = Endless::open(&server, &request).await;
-    let told = events.until(&format!("id: {last}\n\n")).await;
-    assert!(told.contains("text/event-stream"), "{told}");
-    assert_eq!(told.matches("data: ").count(), 2, "{told}");
-    assert!(told.contains(&format!("id: {}\n\n", last - 1)), "{told}");
-    // Its end does not wait for those who follow.
+    let mut events = WatchStream::open(&server, &request).await;
+    let received = events.until(&format!("id: {last}\n\n")).await;
+    assert!(received.contains("text/event-stream"), "{received}");
+    assert_eq!(received.matches("data: ").count(), 2, "{received}");
+    assert!(received.contains(&format!("id: {}\n\n", last - 1)), "{received}");
+    // Shutdown does not wait for open watches.
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_followed_is_refused_at_once() {
+async fn an_invalid_or_excess_watch_is_rejected_immediately() {
     let server = Server::start_with(|config| config.http.connections_max = 8).await;
     for _ in 0..3 {
-        server.ask("PUT", "/v1/keys/k", "v").await.done();
+        server.call("PUT", "/v1/keys/k", "v").await.expect_ok();
     }
-    server.post("/v1/kv/compaction", r#"{"revision": "3"}"#).await.done();
+    server.post("/v1/kv/compaction", r#"{"revision": "3"}"#).await.expect_ok();
     for (target, status, code) in [
         ("/v1/watch", 400, "InvalidRequest"),
         ("/v1/watch?prefix=a&key=b", 400, "InvalidRequest"),
@@ -94,31 +94,32 @@ async fn what_cannot_be_followed_is_refused_at_once() {
         ("/v1/watch?key=k&from=2", 410, "Compacted"),
     ] {
         let expected = (status, code.to_owned());
-        assert_eq!(server.ask("GET", target, "").await.refusal(), expected, "{target}");
+        assert_eq!(server.call("GET", target, "").await.refusal(), expected, "{target}");
     }
-    // Half of the connections are kept for everything else, and a key has no more than it leaves free.
-    let mut following = Vec::new();
+    // Half of the connections are reserved for other requests. Of the rest, one access key may use
+    // no more than it leaves free.
+    let mut watches = Vec::new();
     for _ in 0..2 {
         let request = server.signed("GET", "/v1/watch?key=k", "");
-        let mut one = Endless::open(&server, &request).await;
+        let mut one = WatchStream::open(&server, &request).await;
         one.until("200").await;
-        following.push(one);
+        watches.push(one);
     }
-    let one_more = server.ask("GET", "/v1/watch?key=k", "").await;
+    let one_more = server.call("GET", "/v1/watch?key=k", "").await;
     assert_eq!(one_more.refusal(), (503, "Overloaded".to_owned()));
-    server.ask("GET", "/v1/keys/k", "").await.done();
-    drop(following);
+    server.call("GET", "/v1/keys/k", "").await.expect_ok();
+    drop(watches);
     server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_have_the_shapes_of_etcds_gateway() {
+async fn lease_responses_match_etcds_gateway() {
     let server = Server::start().await;
     let granted = server.post("/v1/lease/grant", r#"{"TTL": 60}"#).await.json();
-    let id = granted["ID"].as_str().expect("a name").to_owned();
+    let id = granted["ID"].as_str().expect("a lease ID").to_owned();
     assert_eq!(granted["TTL"], "60");
     let put = format!(r#"{{"key": "aw==", "value": "dg==", "lease": "{id}"}}"#);
-    server.post("/v1/kv/put", &put).await.done();
+    server.post("/v1/kv/put", &put).await.expect_ok();
     let one = format!(r#"{{"ID": "{id}", "keys": true}}"#);
     let status = server.post("/v1/lease/timetolive", &one).await.json();
     assert_eq!((&status["grantedTTL"], &status["keys"]), (&json!("60"), &json!(["aw=="])));
@@ -126,8 +127,8 @@ async fn leases_have_the_shapes_of_etcds_gateway() {
     assert_eq!(server.post("/v1/lease/keepalive", &one).await.json()["result"]["TTL"], "60");
     let all = server.post("/v1/lease/leases", "{}").await.json();
     assert_eq!(all["leases"], json!([{ "ID": id }]));
-    server.post("/v1/lease/revoke", &one).await.done();
-    assert_eq!(server.ask("GET", "/v1/keys/k", "").await.refusal().0, 404);
+    server.post("/v1/lease/revoke", &one).await.expect_ok();
+    assert_eq!(server.call("GET", "/v1/keys/k", "").await.refusal().0, 404);
     let again = server.post("/v1/lease/revoke", &one).await;
     assert_eq!(again.refusal(), (404, "NoSuchLease".to_owned()));
     assert_eq!(server.post("/v1/lease/timetolive", &one).await.json()["TTL"], "-1");

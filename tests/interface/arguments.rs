@@ -42,7 +42,8 @@ pub async fn accepted(program: &Program, entries: Entries) -> Entries {
     for entry in entries {
         let line = entry.strip_prefix("cli").expect("a command line");
         let output = match line.strip_prefix(" etcd -") {
-            // Its help does not say which flags take a value, and those would take `--help`.
+            // The help of `etcd` does not show which flags take a value, and such a flag would
+            // consume `--help`.
             Some(flag) => program.run(&format!("etcd --help -{flag}=true")).await,
             None => program.run(&format!("{line} --help")).await,
         };

@@ -64,7 +64,7 @@ fn assert_kept(kinds: &[&str], found: &Entries) {
     assert!(lost.is_empty(), "released, but missing from this build: {lost:#?}");
 }
 
-/// Runs a cluster and returns everything that is seen of it.
+/// Runs a cluster and returns every entry that can be observed on it.
 async fn observe_cluster(program: &mut Program, etcd_routes: &Entries) -> Entries {
     let node = program.bootstrap().await;
     let mut found = output::of_single_node(program).await;

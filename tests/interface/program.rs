@@ -82,7 +82,7 @@ impl Program {
         node
     }
 
-    /// Starts a command that lasts and logs to `NAME.log`.
+    /// Starts a long-running command that logs to `NAME.log`.
     pub fn start(&self, name: &str, command: &mut Command) -> Process {
         Process::start(command.as_std_mut(), &self.path(&format!("{name}.log")))
     }

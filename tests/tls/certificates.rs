@@ -1,4 +1,4 @@
-//! Certificates made for a test.
+//! Certificates that are generated for a test.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -11,7 +11,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
 };
 
-/// A CA, and the directory in which it lays its files.
+/// A CA, and the directory to which it writes its files.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub directory: PathBuf,
@@ -22,7 +22,8 @@ pub struct Authority {
 impl Authority {
     /// A new CA, with its file `NAME-ca.pem` in `directory`.
     pub fn new(directory: &Path, name: &str) -> Self {
-        let mut params = CertificateParams::new(Vec::new()).expect("no name is no wrong name");
+        let mut params =
+            CertificateParams::new(Vec::new()).expect("an empty list of names is valid");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, name);
@@ -33,13 +34,13 @@ impl Authority {
         Self { issuer, directory: directory.to_owned(), ca }
     }
 
-    /// A certificate for `names`, good for either side, in `FILE.pem` and `FILE.key`; over those
-    /// that are there.
+    /// Issues a server and client certificate for `names`. Writes it to `FILE.pem` and `FILE.key`,
+    /// replacing existing files.
     pub fn issue(&self, file: &str, names: &[&str]) -> IdentityFiles {
         self.issue_until(file, names, 2090)
     }
 
-    /// The same, valid until the first of January of `year`.
+    /// Like `issue`, with a certificate that expires on 1 January of `year`.
     pub fn issue_until(&self, file: &str, names: &[&str], year: i32) -> IdentityFiles {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("names");
@@ -61,21 +62,21 @@ impl Authority {
         TlsClient::load(TlsClientFiles { ca: self.ca.clone(), identity: None }).expect("loaded")
     }
 
-    /// A client that trusts this CA and shows a certificate.
+    /// A client that trusts this CA and presents a certificate.
     pub fn client_with(&self, identity: IdentityFiles) -> TlsClient {
         let files = TlsClientFiles { ca: self.ca.clone(), identity: Some(identity) };
         TlsClient::load(files).expect("loaded")
     }
 }
 
-/// A file that only its owner can read.
+/// Writes a file that only its owner can read.
 pub fn write_private(path: &Path, text: &str) {
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(text.as_bytes())).expect("a writable directory");
 }
 
-/// The section of a listener.
+/// Returns the TLS configuration section for a listener.
 pub fn section(identity: &IdentityFiles, ca: Option<&Path>) -> TlsSection {
     TlsSection {
         certificate: identity.certificate.clone(),

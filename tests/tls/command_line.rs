@@ -7,12 +7,12 @@ use chainfire::wait::soon;
 use tokio::process::Command;
 
 use super::certificates::{Authority, section};
-use super::nodes::Alone;
+use super::nodes::SingleNode;
 
-/// Runs a command to its end: its exit code, and what it wrote.
-async fn chainfire(alone: &Alone, arguments: &[&str]) -> (Option<i32>, String) {
+/// Runs a command, and returns its exit code and its combined output.
+async fn chainfire(server: &SingleNode, arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_chainfire"))
-        .args(["--endpoints", &alone.node.client_addr().to_string(), "--timeout", "30s"])
+        .args(["--endpoints", &server.node.client_addr().to_string(), "--timeout", "30s"])
         .args(["--credentials", "none"])
         .args(arguments)
         .env_remove("CHAINFIRE_ENDPOINTS")
@@ -24,27 +24,27 @@ async fn chainfire(alone: &Alone, arguments: &[&str]) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_options_reach_a_node_over_tls() {
+async fn the_tls_flags_connect_to_a_node() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
     let identity = authority.issue("node", &["127.0.0.1"]);
     let client = Some(section(&identity, Some(&authority.ca)));
-    let alone = Alone::start(TlsConfig { client, ..TlsConfig::default() }).await;
+    let server = SingleNode::start(TlsConfig { client, ..TlsConfig::default() }).await;
     let client = authority.issue("client", &["client"]);
     let text = |path: &std::path::Path| path.to_str().expect("text").to_owned();
     let (ca, cert, key) = (text(&authority.ca), text(&client.certificate), text(&client.key));
 
     let all = ["--tls-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
-    let put = chainfire(&alone, &[&all[..], &["put", "key", "value"]].concat()).await;
+    let put = chainfire(&server, &[&all[..], &["put", "key", "value"]].concat()).await;
     assert_eq!(put.0, Some(0), "{}", put.1);
-    let get = chainfire(&alone, &[&all[..], &["get", "--value-only", "key"]].concat()).await;
+    let get = chainfire(&server, &[&all[..], &["get", "--value-only", "key"]].concat()).await;
     assert_eq!(get, (Some(0), "value\n".to_owned()));
 
-    let half = chainfire(&alone, &[&all[..4], &["get", "key"]].concat()).await;
+    let half = chainfire(&server, &[&all[..4], &["get", "key"]].concat()).await;
     assert_eq!(half.0, Some(2), "{}", half.1);
     assert!(half.1.contains("requires all of --tls-cert, --tls-key"), "{}", half.1);
-    let missing = chainfire(&alone, &["--tls-ca", "/no/such/ca.pem", "get", "key"]).await;
+    let missing = chainfire(&server, &["--tls-ca", "/no/such/ca.pem", "get", "key"]).await;
     assert_eq!(missing.0, Some(2), "{}", missing.1);
     assert!(missing.1.contains("/no/such/ca.pem"), "{}", missing.1);
-    alone.node.shutdown().await;
+    server.node.shutdown().await;
 }

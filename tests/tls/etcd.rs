@@ -1,4 +1,4 @@
-//! The listener for etcd's clients.
+//! TLS on the etcd listener.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,17 +17,17 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::certificates::{Authority, section};
-use super::nodes::Alone;
+use super::nodes::SingleNode;
 
-/// A node that demands certificates on its ports for clients.
-struct Certified {
-    alone: Alone,
+/// A node that requires client certificates on its client, HTTP and etcd listeners.
+struct MutualTlsNode {
+    server: SingleNode,
     authority: Authority,
     identity: IdentityFiles,
     _files: tempfile::TempDir,
 }
 
-impl Certified {
+impl MutualTlsNode {
     async fn start() -> Self {
         Self::start_in(None).await
     }
@@ -39,15 +39,15 @@ impl Certified {
         let tls = Some(section(&identity, Some(&authority.ca)));
         let tls = TlsConfig { http: tls.clone(), client: tls, ..TlsConfig::default() };
         let free_port = ListenEtcd::At("127.0.0.1:0".parse().expect("an address"));
-        let alone = Alone::start_with(tls, |config| {
+        let server = SingleNode::start_with(tls, |config| {
             (config.listen_etcd, config.etcd_mode) = (free_port, etcd_mode.clone())
         })
         .await;
-        Self { alone, authority, identity, _files: files }
+        Self { server, authority, identity, _files: files }
     }
 
     fn etcd(&self) -> SocketAddr {
-        self.alone.node.etcd_addr().expect("a listener")
+        self.server.node.etcd_addr().expect("a listener")
     }
 
     async fn connect(
@@ -73,10 +73,10 @@ impl Certified {
 }
 
 /// Sends a request without a body, and returns the status line.
-async fn ask(mut stream: TlsStream<TcpStream>, request: &str) -> String {
+async fn status_line(mut stream: TlsStream<TcpStream>, request: &str) -> String {
     let request = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     let mut response = String::new();
-    // A connection that was closed gives no status.
+    // If the node closes the connection, the status line is empty.
     let _ = stream.write_all(request.as_bytes()).await;
     let _ = stream.flush().await;
     let _ = soon(stream.read_to_string(&mut response)).await;
@@ -85,47 +85,48 @@ async fn ask(mut stream: TlsStream<TcpStream>, request: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_1_2_is_accepted_for_http_and_etcd_but_not_for_rpc() {
-    let node = Certified::start().await;
-    for address in [node.etcd(), node.alone.node.http_addr()] {
+    let node = MutualTlsNode::start().await;
+    for address in [node.etcd(), node.server.node.http_addr()] {
         let stream = node.connect(address, &TLS12).await.expect("TLS 1.2");
-        assert_eq!(ask(stream, "GET /livez").await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line(stream, "GET /livez").await, "HTTP/1.1 200 OK");
     }
-    node.connect(node.alone.node.client_addr(), &TLS12).await.expect_err("only 1.3");
-    node.alone.node.shutdown().await;
+    node.connect(node.server.node.client_addr(), &TLS12).await.expect_err("only 1.3");
+    node.server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_with_a_certificate_are_kept() {
-    let node = Certified::start().await;
+    let node = MutualTlsNode::start().await;
     let mut idle = Vec::new();
     for _ in 0..400 {
         idle.push(node.connect(node.etcd(), &TLS13).await.expect("TLS"));
     }
     for stream in idle {
-        assert_eq!(ask(stream, "GET /livez").await, "HTTP/1.1 200 OK");
+        assert_eq!(status_line(stream, "GET /livez").await, "HTTP/1.1 200 OK");
     }
-    node.alone.node.shutdown().await;
+    node.server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_that_names_no_user_is_counted() {
-    let node = Certified::start().await;
+    let node = MutualTlsNode::start().await;
     let stream = node.connect(node.etcd(), &TLS13).await.expect("TLS");
-    assert_eq!(ask(stream, "POST /v3/kv/range").await, "HTTP/1.1 403 Forbidden");
+    assert_eq!(status_line(stream, "POST /v3/kv/range").await, "HTTP/1.1 403 Forbidden");
     let counted = r#"chainfire_auth_refusals_total{reason="unknown_certificate_user"} 1"#;
-    node.alone.counted(counted).await;
-    node.alone.node.shutdown().await;
+    node.server.wait_for_metric(counted).await;
+    node.server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_of_connections_waits_for_its_handshakes() {
-    let node = Certified::start().await;
-    let connect =
-        async |_| ask(node.connect(node.etcd(), &TLS13).await.expect("TLS"), "GET /livez").await;
+    let node = MutualTlsNode::start().await;
+    let connect = async |_| {
+        status_line(node.connect(node.etcd(), &TLS13).await.expect("TLS"), "GET /livez").await
+    };
     for status in futures_util::future::join_all((0..400).map(connect)).await {
         assert_eq!(status, "HTTP/1.1 200 OK");
     }
-    node.alone.node.shutdown().await;
+    node.server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +135,7 @@ async fn only_the_named_cipher_suites_are_offered() {
     for (suites, expected) in
         [(named, Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")), (Vec::new(), None)]
     {
-        let node = Certified::start_in(Some(Box::new(EtcdMode {
+        let node = MutualTlsNode::start_in(Some(Box::new(EtcdMode {
             client_policy: TlsPolicy { tls12_suites: Some(suites), ..TlsPolicy::default() },
             ..EtcdMode::default()
         })))
@@ -144,6 +145,6 @@ async fn only_the_named_cipher_suites_are_offered() {
             stream.and_then(|it| it.get_ref().1.negotiated_cipher_suite()?.suite().as_str());
         assert_eq!(agreed, expected);
         node.connect(node.etcd(), &TLS13).await.expect("TLS 1.3");
-        node.alone.node.shutdown().await;
+        node.server.node.shutdown().await;
     }
 }

@@ -1,4 +1,4 @@
-//! What a node says of files that it cannot use.
+//! The errors for unusable certificate and key files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,7 +9,7 @@ use chainfire::net::tls::{TlsServer, TlsServerFiles};
 use super::certificates::{Authority, write_private};
 
 #[test]
-fn every_unfit_file_is_one_line_that_names_it_and_says_what_to_do() {
+fn an_unusable_file_gets_a_one_line_error_with_its_name_and_a_remedy() {
     let directory = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(directory.path(), "ours");
     let good = authority.issue("good", &["node1"]);
@@ -17,7 +17,7 @@ fn every_unfit_file_is_one_line_that_names_it_and_says_what_to_do() {
     let path = |name: &str| directory.path().join(name);
     let error = |identity: IdentityFiles, client_ca| {
         let loaded = TlsServer::load(TlsServerFiles { identity, client_ca });
-        let error = loaded.expect_err("unfit").to_string();
+        let error = loaded.expect_err("the files are unusable").to_string();
         assert!(!error.contains('\n'), "one line: {error}");
         error
     };

@@ -1,4 +1,4 @@
-//! The listener for HTTP.
+//! TLS on the HTTP listener.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::certificates::{Authority, section};
-use super::nodes::Alone;
+use super::nodes::SingleNode;
 
-/// What a client has that is not ours.
+/// Returns the TLS configuration of a third-party client.
 pub fn client_config(ca: &Path) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(ca).expect("a certificate");
@@ -36,20 +36,21 @@ async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> String {
     let request = b"GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     stream.write_all(request).await.expect("sent");
     let mut response = Vec::new();
-    // One that was refused has no answer, or an alert in its place.
+    // A rejected client gets no response, or a TLS alert.
     let _ = stream.read_to_end(&mut response).await;
     String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn https_answers_and_http_is_told_to_use_it() {
+async fn https_is_served_and_plain_http_gets_an_error_that_says_to_use_tls() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
     let identity = authority.issue("node", &["127.0.0.1"]);
     let http = Some(section(&identity, None));
-    let alone = Alone::start(TlsConfig { http, ..TlsConfig::default() }).await;
+    let server = SingleNode::start(TlsConfig { http, ..TlsConfig::default() }).await;
     let name = || ServerName::try_from("127.0.0.1").expect("an address");
-    let connect = || async { TcpStream::connect(alone.node.http_addr()).await.expect("listening") };
+    let connect =
+        || async { TcpStream::connect(server.node.http_addr()).await.expect("listening") };
 
     let stream = connector(&authority.ca).connect(name(), connect().await).await;
     let response = soon(get(stream.expect("TLS"))).await;
@@ -58,21 +59,24 @@ async fn https_answers_and_http_is_told_to_use_it() {
     let response = soon(get(connect().await)).await;
     assert!(response.starts_with("HTTP/1.1 400"), "{response}");
     assert!(response.ends_with("this port speaks TLS: use https:// and the cluster's CA\n"));
-    alone.refused("http", "no_tls").await;
-    alone.node.shutdown().await;
+    server.wait_for_refusal("http", "no_tls").await;
+    server.node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn https_without_the_certificate_it_wants_gets_no_answer() {
+async fn https_without_a_required_client_certificate_gets_no_response() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
     let identity = authority.issue("node", &["127.0.0.1"]);
     let http = Some(section(&identity, Some(&authority.ca)));
-    let alone = Alone::start(TlsConfig { http, ..TlsConfig::default() }).await;
-    let socket = TcpStream::connect(alone.node.http_addr()).await.expect("listening");
+    let server = SingleNode::start(TlsConfig { http, ..TlsConfig::default() }).await;
+    let socket = TcpStream::connect(server.node.http_addr()).await.expect("listening");
     let name = ServerName::try_from("127.0.0.1").expect("an address");
-    let stream = connector(&authority.ca).connect(name, socket).await.expect("our side of it");
+    let stream = connector(&authority.ca)
+        .connect(name, socket)
+        .await
+        .expect("the client's side of the handshake");
     assert_eq!(soon(get(stream)).await, "");
-    alone.refused("http", "tls").await;
-    alone.node.shutdown().await;
+    server.wait_for_refusal("http", "tls").await;
+    server.node.shutdown().await;
 }

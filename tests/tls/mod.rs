@@ -1,4 +1,4 @@
-//! Nodes whose listeners speak TLS, in this process, and what comes to them with TLS and without.
+//! Nodes with TLS listeners, and clients that connect with and without TLS.
 
 mod certificates;
 mod clients;

@@ -15,25 +15,25 @@ pub fn config(data_dir: &Path, tls: TlsConfig) -> NodeConfig {
     NodeConfig { tls, ..NodeConfig::for_test(data_dir) }
 }
 
-/// A node that is a cluster of its own.
-pub struct Alone {
+/// A single-node cluster.
+pub struct SingleNode {
     pub node: Node,
     credentials: PathBuf,
     _directory: tempfile::TempDir,
 }
 
-impl Alone {
-    /// One that serves whoever gets as far as its handshake.
+impl SingleNode {
+    /// Starts a node without authentication.
     pub async fn start(tls: TlsConfig) -> Self {
         Self::start_with(tls, |config| config.auth.insecure_no_auth = true).await
     }
 
-    /// One that serves, and checks signatures.
+    /// Starts a node that verifies signatures.
     pub async fn signed(tls: TlsConfig) -> Self {
         Self::start_with(tls, |_| {}).await
     }
 
-    /// One whose configuration is edited.
+    /// Starts a node with a configuration that `edit` has modified.
     pub async fn start_with(tls: TlsConfig, edit: impl FnOnce(&mut NodeConfig)) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let data_dir = directory.path().join("data");
@@ -44,31 +44,31 @@ impl Alone {
         Self { node, credentials: data_dir.join(ROOT_CREDENTIALS_FILE), _directory: directory }
     }
 
-    /// A client of it, without TLS.
+    /// Returns a client of the node, without TLS.
     pub fn client(&self) -> ClientBuilder {
         self.client_at(&self.node.client_addr().to_string())
     }
 
-    /// The same, by another name of its address.
+    /// Like `client`, with another name for the node's address.
     pub fn client_at(&self, address: &str) -> ClientBuilder {
         Client::builder().endpoints([address]).timeout(WAIT_MAX)
     }
 
-    /// What the first user of one that checks signatures signs with.
+    /// Returns the root credentials of a node that verifies signatures.
     pub fn credentials(&self) -> Credentials {
-        Credentials::load(&self.credentials).expect("the node made them")
+        Credentials::load(&self.credentials).expect("the node created the credentials")
     }
 
-    /// Waits until a line stands in its metrics.
-    pub async fn counted(&self, line: &str) {
+    /// Waits until the node's metrics contain `line`.
+    pub async fn wait_for_metric(&self, line: &str) {
         eventually(line, async || self.node.metrics().render().lines().any(|found| found == line))
             .await;
     }
 
-    /// How often the client's listener refused somebody for this reason.
-    pub async fn refused(&self, listener: &str, reason: &str) {
+    /// Waits until `listener` has refused exactly one connection for `reason`.
+    pub async fn wait_for_refusal(&self, listener: &str, reason: &str) {
         let labels = format!("listener=\"{listener}\",reason=\"{reason}\"");
-        self.counted(&format!("chainfire_refused_connections_total{{{labels}}} 1")).await;
+        self.wait_for_metric(&format!("chainfire_refused_connections_total{{{labels}}} 1")).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The listeners between nodes.
+//! TLS on the peer listener.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::certificates::{Authority, section};
 use super::nodes::{config, free_addresses};
 
-/// What the nodes of one cluster share.
+/// The files and addresses that the nodes of one cluster share.
 struct Cluster {
     directory: tempfile::TempDir,
     key: ClusterKey,
@@ -47,28 +47,28 @@ impl Cluster {
         config
     }
 
-    fn initial_member(&self, place: usize) -> NodeConfig {
-        let mut config = self.config(&format!("n{place}"));
-        config.listen_peer = self.peers[place];
+    fn initial_member(&self, index: usize) -> NodeConfig {
+        let mut config = self.config(&format!("n{index}"));
+        config.listen_peer = self.peers[index];
         let members = self.peers.iter().enumerate();
         let members: Vec<String> = members.map(|(n, peer)| format!("n{n}={peer}")).collect();
         config.initial_cluster = Some(members.join(",").parse().expect("valid"));
         config
     }
 
-    /// Checks that a client is let in.
-    async fn lets_in(&self, node: &Node) {
+    /// Checks that a client can connect to `node`.
+    async fn assert_accepts_client(&self, node: &Node) {
         let identity = self.authority.issue("client", &["client"]);
         let client = Client::builder()
             .endpoints([node.client_addr().to_string()])
             .credentials(&self.key.root_credentials())
             .tls(self.authority.client_with(identity))
             .timeout(WAIT_MAX);
-        soon(client.connect()).await.expect("let in");
+        soon(client.connect()).await.expect("connected");
     }
 }
 
-/// Writes through one node, which a follower does over its connection to the leader.
+/// Writes through `node`. A follower forwards the write over its connection to the leader.
 async fn write(node: &Node) -> u64 {
     let put = PutRequest { key: "key".into(), value: "value".into(), ..PutRequest::default() };
     let write = ForwardedWrite::of_cluster(Operation::Put(put));
@@ -85,12 +85,12 @@ fn refused(node: &Node, reason: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_agree_over_tls_a_fourth_joins_and_a_stranger_does_not() {
+async fn three_nodes_replicate_over_tls_a_fourth_joins_and_a_foreign_certificate_is_rejected() {
     let cluster = Cluster::new();
     let mut nodes = Vec::new();
-    for place in 0..3 {
+    for index in 0..3 {
         nodes
-            .push(soon(Node::start(cluster.initial_member(place))).await.expect("the node starts"));
+            .push(soon(Node::start(cluster.initial_member(index))).await.expect("the node starts"));
     }
     for node in &nodes {
         soon(node.ready()).await.expect("ready");
@@ -101,17 +101,17 @@ async fn three_nodes_agree_over_tls_a_fourth_joins_and_a_stranger_does_not() {
         assert_eq!(next, revision + 1);
         revision = next;
     }
-    cluster.lets_in(&nodes[1]).await;
+    cluster.assert_accepts_client(&nodes[1]).await;
 
     let mut joining = cluster.config("n3");
     joining.join = nodes.iter().map(|node| node.client_addr().to_string()).collect();
     let joined = soon(Node::start(joining)).await.expect("the node starts");
     soon(joined.ready()).await.expect("ready");
     assert_eq!(write(&joined).await, revision + 1);
-    cluster.lets_in(&joined).await;
+    cluster.assert_accepts_client(&joined).await;
 
-    shows_up_without_a_certificate(&cluster, nodes[0].peer_addr()).await;
-    eventually("the stranger is counted", async || refused(&nodes[0], "tls")).await;
+    assert_rejects_foreign_certificate(&cluster, nodes[0].peer_addr()).await;
+    eventually("the rejected connection is counted", async || refused(&nodes[0], "tls")).await;
     joined.shutdown().await;
     for node in nodes {
         node.shutdown().await;
@@ -119,16 +119,16 @@ async fn three_nodes_agree_over_tls_a_fourth_joins_and_a_stranger_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_shows_the_certificate_of_another_host_is_not_let_in() {
+async fn a_member_with_the_certificate_of_another_host_is_rejected() {
     let cluster = Cluster::new();
-    let config = |place| {
-        let mut config = cluster.initial_member(place);
+    let config = |index| {
+        let mut config = cluster.initial_member(index);
         config.tls.bind_peers = true;
         config
     };
     let mut nodes = Vec::new();
-    for place in 0..3 {
-        nodes.push(soon(Node::start(config(place))).await.expect("the node starts"));
+    for index in 0..3 {
+        nodes.push(soon(Node::start(config(index))).await.expect("the node starts"));
     }
     for node in &nodes {
         soon(node.ready()).await.expect("ready");
@@ -144,15 +144,15 @@ async fn a_member_that_shows_the_certificate_of_another_host_is_not_let_in() {
         nodes.iter().any(|node| refused(node, "other_certificate"))
     })
     .await;
-    assert_eq!(write(&nodes[0]).await, revision + 1, "the others go on");
+    assert_eq!(write(&nodes[0]).await, revision + 1, "the other members still accept writes");
     elsewhere.shutdown().await;
     for node in nodes {
         node.shutdown().await;
     }
 }
 
-/// TLS to a peer's listener from somebody whom another CA vouches for.
-async fn shows_up_without_a_certificate(cluster: &Cluster, peer: SocketAddr) {
+/// Connects to a peer listener with a certificate from another CA, which must be rejected.
+async fn assert_rejects_foreign_certificate(cluster: &Cluster, peer: SocketAddr) {
     use chainfire::rpc::transport::{ConnectOptions, connect_store};
     let strangers = Authority::new(Path::new(cluster.directory.path()), "strangers");
     let identity = strangers.issue("stranger", &["127.0.0.1"]);

@@ -50,7 +50,7 @@ impl StatefulSet {
         let (root, hosts) = (set.root.path(), (0..PODS_MAX).map(|pod| set.host(pod)));
         let (authority, hosts) = (Authority::new(root, "pods"), hosts.collect::<Vec<_>>());
         let issued = authority.issue("pod", &hosts.iter().map(String::as_str).collect::<Vec<_>>());
-        fs::create_dir(root.join("tls")).expect("made");
+        fs::create_dir(root.join("tls")).expect("created");
         let files =
             [(issued.certificate, "tls.crt"), (issued.key, "tls.key"), (authority.ca, "ca.crt")];
         for (file, name) in files {
@@ -77,7 +77,7 @@ impl StatefulSet {
         let own = ["data", "backup", "config"].map(|name| (name, self.volume(pod, name)));
         let shared = ["keys", "tls"].map(|name| (name, self.root.path().join(name)));
         for (name, path) in own.into_iter().chain(shared) {
-            fs::create_dir_all(&path).expect("made");
+            fs::create_dir_all(&path).expect("created");
             for before in ['=', '"'] {
                 let mounted = format!("{before}{}", path.display());
                 text = text.replace(&format!("{before}/{name}"), &mounted);
@@ -167,10 +167,10 @@ fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
     }
     set.expect_members();
     let earlier = set.volume(3, "data/node.removed");
-    fs::create_dir(&earlier).expect("made");
+    fs::create_dir(&earlier).expect("created");
     fs::copy(set.volume(3, "data/node/FORMAT"), earlier.join("FORMAT")).expect("copied");
     assert_eq!(set.launch(3).wait_exit().code(), Some(13));
-    assert!(set.volume(3, "data/node.removed.1/FORMAT").exists(), "an earlier removal's is kept");
+    assert!(set.volume(3, "data/node.removed.1/FORMAT").exists(), "the earlier copy is kept");
     assert!(set.volume(3, "data/node.removed/state").exists());
     set.start(&[3]);
     set.expect_members();
@@ -184,7 +184,7 @@ fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
         assert_eq!(set.start(&[pod]), 0);
         set.expect_members();
     }
-    // It starts while the others are down, so it first takes itself for an initial member.
+    // Pod 1 starts while the others are down, so it first assumes that it is an initial member.
     set.running.clear();
     set.lose_volume(1);
     let mut early = set.launch(1);

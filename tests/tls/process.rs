@@ -1,4 +1,4 @@
-//! A node as a process, with certificates.
+//! Certificate reloads in a node that runs as a separate process.
 
 use std::fs;
 use std::path::Path;
@@ -18,11 +18,11 @@ async fn metrics(config: &NodeConfig) -> String {
     let request = b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     stream.write_all(request).await.expect("sent");
     let mut response = String::new();
-    soon(stream.read_to_string(&mut response)).await.expect("an answer");
+    soon(stream.read_to_string(&mut response)).await.expect("a response");
     response
 }
 
-/// A node of the binary, ready, started by `config`, which is written to `path`.
+/// Writes `config` to `path`, starts a node with it, and waits until the node is ready.
 fn start(config: &NodeConfig, path: &Path) -> Process {
     fs::write(path, toml::to_string(config).expect("serialisable")).expect("written");
     let mut command = Command::new(PROGRAM);
@@ -32,14 +32,14 @@ fn start(config: &NodeConfig, path: &Path) -> Process {
     node
 }
 
-/// Asks it to stop; it must do so in order.
+/// Sends SIGTERM, and checks that the node exits successfully.
 fn stop(node: Process) {
     node.signal("TERM");
     assert!(node.wait_exit().success());
 }
 
 #[tokio::test]
-async fn a_hangup_reads_the_certificates_again_and_ends_nothing() {
+async fn sighup_reloads_the_certificates_and_the_node_keeps_running() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
     let client = Some(section(&authority.issue("node", &["127.0.0.1"]), None));
@@ -57,7 +57,7 @@ async fn a_hangup_reads_the_certificates_again_and_ends_nothing() {
 }
 
 #[test]
-fn a_hangup_changes_nothing_on_a_node_without_certificates() {
+fn sighup_does_not_stop_a_node_without_certificates() {
     let files = tempfile::tempdir().expect("a directory");
     let config = config(&files.path().join("data"), TlsConfig::default());
     let mut node = start(&config, &files.path().join("node.toml"));

@@ -1,4 +1,4 @@
-//! On which protocol a listener and its client agree.
+//! ALPN negotiation between a listener and its clients.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Requests that are made at the same time and travel in one call.
+//! Batching of concurrent requests.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use crate::client::client_of;
 use crate::client::fake::{Cluster, Fault, Node};
 
-/// More than one call brings.
+/// More requests than fit into one batch.
 const MANY: usize = 70;
 
 #[tokio::test]
-async fn writes_that_are_made_together_share_calls_and_keep_their_own_outcomes() {
+async fn concurrent_writes_are_batched_and_keep_their_own_outcomes() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -34,11 +34,11 @@ async fn writes_that_are_made_together_share_calls_and_keep_their_own_outcomes()
     }
     assert_eq!(cluster.applied().len(), MANY - MANY.div_ceil(7));
     assert_eq!(cluster.received().len(), MANY, "each was sent once");
-    assert!(node.shared_calls() <= 4, "{} calls", node.shared_calls());
+    assert!(node.batch_calls() <= 4, "{} calls", node.batch_calls());
 }
 
 #[tokio::test]
-async fn reads_that_do_not_fit_into_one_response_are_asked_for_again() {
+async fn reads_that_do_not_fit_into_one_response_are_resent() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -53,11 +53,11 @@ async fn reads_that_do_not_fit_into_one_response_are_asked_for_again() {
 }
 
 #[tokio::test]
-async fn a_lost_call_is_sent_again_by_each_write_that_it_brought() {
+async fn every_write_of_a_lost_batch_is_retried() {
     let cluster = Cluster::new(1);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
     let client = client_of(&[&a, &b]).connect().await.unwrap();
-    a.fail_for_ever(Some(Fault::CutAfter));
+    a.fail_always(Some(Fault::DisconnectAfter));
     let write = |number: usize| client.put(format!("k/{number}"), "").into_future();
     for outcome in join_all((0..MANY).map(write)).await {
         outcome.unwrap();
@@ -66,13 +66,13 @@ async fn a_lost_call_is_sent_again_by_each_write_that_it_brought() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_dropped_takes_no_other_with_it() {
+async fn dropping_a_request_does_not_cancel_the_rest_of_its_batch() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     let mut puts: Vec<_> =
         (0..8).map(|number| client.put(format!("k/{number}"), "").into_future()).collect();
-    // Each has begun, and none has an answer.
+    // Each write has started, and none has a response yet.
     assert!(puts.iter_mut().all(|put| put.now_or_never().is_none()));
     let others = puts.split_off(2);
     drop(puts);
@@ -81,7 +81,7 @@ async fn a_request_that_is_dropped_takes_no_other_with_it() {
 }
 
 #[tokio::test]
-async fn a_runtime_that_ends_holds_up_no_request_of_another() {
+async fn a_runtime_that_shuts_down_blocks_no_request_of_another_runtime() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client =
