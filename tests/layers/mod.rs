@@ -1,13 +1,14 @@
-//! Imports only go down the floors that `src/lib.rs` lists.
+//! Imports point only to lower layers, as listed in `src/lib.rs`.
 //!
-//! Reads every source file as tokens (comments and strings left out), finds each path that starts
-//! at `crate::` or climbs out of its room by `super::`, and asks whether the room the file is in
-//! may know the room the path leads to. A room that is on no floor is an error, so that a new room
-//! is given its place here and in `src/lib.rs`. `corridors` asks the same within a room, and
-//! `circles` of its folders. `settings` checks that
-//! no key of the configuration is ignored.
+//! The test tokenizes every source file, without comments and strings. It finds each path that
+//! starts with `crate::` or leaves its top-level module through `super::`, and checks that the
+//! file's module may import the target. A module that is in no layer is an error, so a new module
+//! must be added both here and in `src/lib.rs`.
+//!
+//! `module_order` checks the order of the submodules within a module, and `cycles` rejects import
+//! cycles between folders. `settings` checks that no setting is ignored.
 
-mod circles;
+mod cycles;
 mod module_order;
 mod settings;
 mod source;
@@ -17,8 +18,8 @@ use std::path::{Path, PathBuf};
 
 use source::{Token, heads, outward_paths, source_files, tokens};
 
-/// Rooms by floor. `rpc::server` is a room apart from the rest of `rpc`.
-const FLOORS: &[(u8, &[&str])] = &[
+/// The top-level modules of each layer. `rpc::server` counts as a module separate from `rpc`.
+const LAYERS: &[(u8, &[&str])] = &[
     (
         0,
         &[
@@ -43,18 +44,18 @@ const FLOORS: &[(u8, &[&str])] = &[
     (7, &["cli", "main", "embed", "testing"]),
 ];
 
-/// Rooms of one floor of which the first lies below the second.
+/// Pairs of modules in one layer, where the second may import the first.
 const BELOW: &[(&str, &str)] =
     &[("access", "machine"), ("auth", "net"), ("failpoint", "types"), ("runtime", "failpoint")];
 
 /// The file that re-exports released names from the higher module to which they have moved.
 const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");
 
-/// What the side room sees; of `rpc` only these parts.
-const CLIENT_SEES: &[&str] = &["types", "clock", "entropy", "sha256", "auth", "net"];
-const CLIENT_SEES_OF_RPC: &[&str] = &["api", "transport"];
+/// The modules that `client` may import. From `rpc`, it may import only the listed submodules.
+const CLIENT_IMPORTS: &[&str] = &["types", "clock", "entropy", "sha256", "auth", "net"];
+const CLIENT_RPC_IMPORTS: &[&str] = &["api", "transport"];
 
-/// Where a path leads: its first two segments after the crate's root.
+/// The first two segments of a path after the crate root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Target {
     first: String,
@@ -62,7 +63,7 @@ struct Target {
 }
 
 impl Target {
-    fn room(&self) -> &str {
+    fn module(&self) -> &str {
         match (self.first.as_str(), self.second.as_deref()) {
             ("rpc", Some("server")) => "rpc::server",
             (first, _) => first,
@@ -70,37 +71,38 @@ impl Target {
     }
 }
 
-fn floor(room: &str) -> Option<u8> {
-    FLOORS.iter().find(|(_, rooms)| rooms.contains(&room)).map(|(floor, _)| *floor)
+fn layer(module: &str) -> Option<u8> {
+    LAYERS.iter().find(|(_, modules)| modules.contains(&module)).map(|(layer, _)| *layer)
 }
 
-/// What is wrong with a path in a file of room `from`, if anything.
-fn objection(from: &str, target: &Target) -> Option<String> {
-    let to = target.room();
-    let (Some(from_floor), Some(to_floor)) = (floor(from), floor(to)) else {
-        return Some(format!("`{from}` or `{to}` is on no floor"));
+/// Returns why module `from` may not import `target`, or `None` if it may.
+fn violation(from: &str, target: &Target) -> Option<String> {
+    let to = target.module();
+    let (Some(from_layer), Some(to_layer)) = (layer(from), layer(to)) else {
+        return Some(format!("`{from}` or `{to}` is in no layer"));
     };
     if from == to || BELOW.contains(&(to, from)) {
         return None;
     }
     if from == "client" {
         let part = target.second.as_deref().unwrap_or_default();
-        let seen = CLIENT_SEES.contains(&to) || to == "rpc" && CLIENT_SEES_OF_RPC.contains(&part);
-        return (!seen).then(|| format!("`client` may not see `{to}::{part}`"));
+        let is_allowed =
+            CLIENT_IMPORTS.contains(&to) || to == "rpc" && CLIENT_RPC_IMPORTS.contains(&part);
+        return (!is_allowed).then(|| format!("`client` may not import `{to}::{part}`"));
     }
-    // Nodes do not use the client; only what stands above both does.
-    (to_floor >= from_floor || to == "client" && from_floor < 7)
-        .then(|| format!("`{from}` (floor {from_floor}) may not import `{to}` (floor {to_floor})"))
+    // A node does not use the client. Only the top layer may import it.
+    (to_layer >= from_layer || to == "client" && from_layer < 7)
+        .then(|| format!("`{from}` (layer {from_layer}) may not import `{to}` (layer {to_layer})"))
 }
 
-/// Every path of a file that leads to the crate's root and on, with its line. `depth` is how many
-/// modules deep the file itself is. A path that climbs to the root by `super` is an error, as
-/// `Err` of its line.
+/// Returns the line and target of every path in a file that goes through the crate root. `depth` is
+/// the file's module depth. A path that reaches the root through `super` is returned as `Err` with
+/// its line.
 fn targets(text: &str, depth: usize) -> Vec<Result<(usize, Target), usize>> {
     let tokens = tokens(text);
     let mut found = Vec::new();
     for path in outward_paths(&tokens, depth).iter().filter(|path| path.level == 0) {
-        if path.climbs {
+        if path.uses_super {
             found.push(Err(path.line));
             continue;
         }
@@ -110,7 +112,7 @@ fn targets(text: &str, depth: usize) -> Vec<Result<(usize, Target), usize>> {
     found
 }
 
-/// The first two segments of each path of a `use` tree, whose root was cut off.
+/// Returns the first two segments of each path in a `use` tree whose root has been removed.
 fn first_two(tokens: &[Token]) -> Vec<Target> {
     let firsts = heads(tokens);
     let pairs = firsts.iter().flat_map(|(first, after)| {
@@ -123,26 +125,31 @@ fn first_two(tokens: &[Token]) -> Vec<Target> {
     pairs.collect()
 }
 
-/// The room of a source file and how many modules deep the file is; none for the crate's root.
-fn place(relative: &Path) -> Option<(String, usize)> {
+/// Returns the top-level module and the module depth of a source file, or `None` for the crate
+/// root.
+fn locate(relative: &Path) -> Option<(String, usize)> {
     let mut modules: Vec<String> =
         relative.with_extension("").iter().map(|part| part.to_string_lossy().into()).collect();
     if modules.last().is_some_and(|last| last == "mod") {
         modules.pop();
     }
     let target = Target { first: modules.first()?.clone(), second: modules.get(1).cloned() };
-    (target.first != "lib").then(|| (target.room().to_owned(), modules.len()))
+    (target.first != "lib").then(|| (target.module().to_owned(), modules.len()))
 }
 
-/// What is wrong with one file.
-fn objections(relative: &Path, text: &str) -> Vec<String> {
-    let Some((room, depth)) = place(relative) else { return Vec::new() };
-    let complaints = targets(text, depth).into_iter().filter_map(|path| match path {
-        Ok((_, target)) if (relative, target.room()) == (Path::new(MOVED_UP.0), MOVED_UP.1) => None,
-        Ok((line, target)) => Some((line, objection(&room, &target)?)),
-        Err(line) => Some((line, "`super` climbs out of the room; write `crate::`".to_owned())),
+/// Returns the layering violations in one file.
+fn violations(relative: &Path, text: &str) -> Vec<String> {
+    let Some((module, depth)) = locate(relative) else { return Vec::new() };
+    let messages = targets(text, depth).into_iter().filter_map(|path| match path {
+        Ok((_, target)) if (relative, target.module()) == (Path::new(MOVED_UP.0), MOVED_UP.1) => {
+            None
+        }
+        Ok((line, target)) => Some((line, violation(&module, &target)?)),
+        Err(line) => {
+            Some((line, "`super` leaves the top-level module; write `crate::`".to_owned()))
+        }
     });
-    complaints.map(|(line, what)| format!("{}:{line}: {what}", relative.display())).collect()
+    messages.map(|(line, what)| format!("{}:{line}: {what}", relative.display())).collect()
 }
 
 #[test]
@@ -154,40 +161,39 @@ fn imports_only_go_down() {
     let mut all = Vec::new();
     for file in files {
         let text = fs::read_to_string(&file).expect("a readable source file");
-        all.extend(objections(file.strip_prefix(&root).expect("under the root"), &text));
+        all.extend(violations(file.strip_prefix(&root).expect("under the root"), &text));
     }
     assert!(all.is_empty(), "\n{}\n", all.join("\n"));
 }
 
 #[test]
-fn every_room_is_on_the_floor_that_the_crate_documents() {
+fn every_module_is_in_the_layer_that_the_crate_documents() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/lib.rs");
     let text = fs::read_to_string(root).expect("a readable source file");
-    for (number, rooms) in FLOORS {
+    for (number, modules) in LAYERS {
         let start = format!("//! layer {number} ");
-        let line = text.lines().find(|line| line.starts_with(&start)).expect("the floor's line");
-        for room in rooms.iter().filter(|room| **room != "client") {
-            assert!(line.contains(room), "`{room}` is not in {line:?}");
+        let line = text.lines().find(|line| line.starts_with(&start)).expect("the layer's line");
+        for module in modules.iter().filter(|module| **module != "client") {
+            assert!(line.contains(module), "`{module}` is not in {line:?}");
         }
     }
     for line in text.lines().filter_map(|line| line.trim().strip_prefix("pub mod ")) {
-        assert!(floor(line.trim_end_matches(';')).is_some(), "`{line}` is on no floor");
+        assert!(layer(line.trim_end_matches(';')).is_some(), "`{line}` is in no layer");
     }
 }
 
-/// The only file that knows LMDB's handles to the tables of the state: a record is checked there
-/// or not read at all.
+/// The only file that may hold LMDB handles to the state's tables. This ensures that every record
+/// that is read has its checksum verified.
 const STATE_RECORDS: &str = "storage/state/records/checked.rs";
 
-/// Whether a file reads or writes the state's tables by handles of its own.
+/// Returns whether a file accesses the state's tables through its own LMDB handles.
 fn reads_unchecked(relative: &Path, text: &str) -> bool {
-    let is_of_the_state =
-        relative.starts_with("storage/state") && relative != Path::new(STATE_RECORDS);
-    is_of_the_state && tokens(text).iter().any(|(_, token)| token == "Database")
+    let is_in_state = relative.starts_with("storage/state") && relative != Path::new(STATE_RECORDS);
+    is_in_state && tokens(text).iter().any(|(_, token)| token == "Database")
 }
 
 #[test]
-fn the_records_of_the_state_are_read_and_written_in_one_place() {
+fn state_records_are_accessed_through_one_file() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
     source_files(&root.join("storage/state"), &mut files);
@@ -202,12 +208,12 @@ fn the_records_of_the_state_are_read_and_written_in_one_place() {
     assert!(!reads_unchecked(Path::new(STATE_RECORDS), unchecked));
 }
 
-fn complains(file: &str, line: &str) -> bool {
-    !objections(Path::new(file), line).is_empty()
+fn is_violation(file: &str, line: &str) -> bool {
+    !violations(Path::new(file), line).is_empty()
 }
 
 #[test]
-fn an_import_that_goes_up_or_across_is_found() {
+fn an_import_from_a_higher_or_the_same_layer_is_detected() {
     for (file, line) in [
         ("types/answer.rs", "use crate::machine::apply;"),
         ("machine/apply.rs", "use crate::storage::state::View;"),
@@ -231,12 +237,12 @@ fn an_import_that_goes_up_or_across_is_found() {
         ("machine/apply.rs", "const TEXT: &str = r#\"\"\"#; use crate::storage::Log;"),
         ("machine/apply.rs", "fn f<'a>(_: &'a str) {} use crate::storage::Log;"),
     ] {
-        assert!(complains(file, line), "{file}: {line}");
+        assert!(is_violation(file, line), "{file}: {line}");
     }
 }
 
 #[test]
-fn an_import_that_goes_down_or_stays_in_the_room_is_allowed() {
+fn an_import_from_a_lower_layer_or_the_same_module_is_allowed() {
     for (file, line) in [
         ("machine/apply.rs", "use crate::types::{Answer, Command};"),
         ("machine/apply.rs", "use crate::machine::StateView;"),
@@ -251,14 +257,14 @@ fn an_import_that_goes_down_or_stays_in_the_room_is_allowed() {
         ("machine/apply.rs", "const TEXT: &str = \"use crate::storage::\\\" crate::node::run\";"),
         ("lib.rs", "pub mod node;"),
     ] {
-        assert!(!complains(file, line), "{file}: {line}");
+        assert!(!is_violation(file, line), "{file}: {line}");
     }
 }
 
 #[test]
-fn the_line_of_a_path_is_told() {
+fn a_violation_reports_its_line_number() {
     let text = "// one\nconst TWO: &str = \"\n\";\n\nuse crate::node;\n";
-    let complaints = objections(Path::new("types/mod.rs"), text);
-    assert_eq!(complaints.len(), 1);
-    assert!(complaints[0].starts_with("types/mod.rs:5: "), "{complaints:?}");
+    let messages = violations(Path::new("types/mod.rs"), text);
+    assert_eq!(messages.len(), 1);
+    assert!(messages[0].starts_with("types/mod.rs:5: "), "{messages:?}");
 }

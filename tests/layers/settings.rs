@@ -1,13 +1,13 @@
-//! Every key of the configuration is read by the node: none is accepted and ignored.
+//! The node reads every setting, so that none is accepted and then ignored.
 
 use std::fs;
 use std::path::Path;
 
 use crate::layers::source::{source_files, tokens};
 
-/// Where the keys are declared, and given by flags of the command line.
+/// The files that declare the settings and apply command-line overrides to them.
 const DECLARED: [&str; 2] = ["config/sections.rs", "config/mod.rs"];
-/// What only checks them.
+/// Code that only validates settings, which does not count as reading them.
 const CHECKED: &str = "config/validate";
 
 /// The public fields that a text declares.
@@ -17,7 +17,7 @@ fn declared(text: &str) -> Vec<String> {
     names.windows(3).filter(is_field).map(|window| window[1].clone()).collect()
 }
 
-/// Whether a text reads a field, other than to replace it.
+/// Returns whether `text` reads a field, other than to override it.
 fn reads(text: &str, field: &str) -> bool {
     let field = format!(".{field}");
     text.lines().filter(|line| !line.contains("overrides.")).any(|line| {
@@ -40,7 +40,8 @@ fn every_configuration_key_is_read() {
         .collect();
     let mut fields = Vec::new();
     for declaring in DECLARED {
-        fields.extend(declared(&fs::read_to_string(root.join(declaring)).expect("it is there")));
+        fields
+            .extend(declared(&fs::read_to_string(root.join(declaring)).expect("the file exists")));
     }
     assert!(fields.len() > 50, "{fields:?}");
     let ignored: Vec<_> =

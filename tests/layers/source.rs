@@ -1,9 +1,9 @@
-//! Reading source files as tokens, with comments and strings left out.
+//! A tokenizer for source files that skips comments and strings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A piece of source text after the line it starts on.
+/// A token's line number and text.
 pub type Token = (usize, String);
 
 /// The identifiers and punctuation of a source text, each with its line.
@@ -28,7 +28,7 @@ fn is_raw_string(token: &str) -> bool {
     token.contains('"')
 }
 
-/// How many bytes of `rest` are its first token.
+/// Returns the length in bytes of the first token in `rest`.
 fn token_length(rest: &str, first: char) -> usize {
     let until = |end: &str, from: usize| {
         rest[from..].find(end).map_or(rest.len(), |at| from + at + end.len())
@@ -72,7 +72,7 @@ fn string_length(rest: &str) -> usize {
     rest.len()
 }
 
-/// A character literal whole; of a lifetime only its tick.
+/// Returns the length of a character literal, or 1 for the apostrophe of a lifetime.
 fn character_length(rest: &str) -> usize {
     let mut characters = rest.char_indices().skip(1);
     match characters.next() {
@@ -89,48 +89,54 @@ fn character_length(rest: &str) -> usize {
     }
 }
 
-/// A path in a source file that leaves the module it stands in.
+/// A path in a source file that refers to something outside its own module.
 pub struct OutwardPath {
     /// The line on which it starts.
     pub line: usize,
-    /// How many modules deep it starts; 0 = at the crate's root.
+    /// The module depth at which it starts. The crate root is 0.
     pub level: usize,
-    /// Whether it climbs there by `super`.
-    pub climbs: bool,
-    /// Whether it stands in a module of tests.
+    /// Whether it starts with `super`.
+    pub uses_super: bool,
+    /// Whether it is inside a `tests` module.
     pub in_tests: bool,
-    /// The token behind its `crate::` or `super::`.
+    /// The index of the token after its `crate::` or `super::` prefix.
     pub rest: usize,
 }
 
-/// Every path that starts with `crate` or `super`. `depth` is how many modules deep the file is.
+/// Returns every path that starts with `crate` or `super`. `depth` is the file's module depth.
 pub fn outward_paths(tokens: &[Token], depth: usize) -> Vec<OutwardPath> {
     let token = |at: usize| tokens.get(at).map_or("", |(_, token)| token.as_str());
     let mut found = Vec::new();
-    // For each open brace, the name of the module whose body it begins, if it does.
+    // For each open brace, the name of the inline module that it opens, if any.
     let mut braces: Vec<Option<&str>> = Vec::new();
     for (at, (line, _)) in tokens.iter().enumerate() {
         let starts_path = at == 0 || token(at - 1) != "::";
         let line = *line;
         let in_tests = braces.contains(&Some("tests"));
-        // What is visible where, as in `pub(in super::super)`, is no path to anything.
+        // A visibility such as `pub(in super::super)` is not an import.
         let is_visibility = at >= 2 && token(at - 2) == "pub" && token(at - 1) == "in";
         match token(at) {
             "{" => braces.push((at >= 2 && token(at - 2) == "mod").then(|| token(at - 1))),
             "}" => drop(braces.pop()),
             "crate" if starts_path && token(at + 1) == "::" && !is_visibility => {
-                found.push(OutwardPath { line, level: 0, climbs: false, in_tests, rest: at + 2 });
+                found.push(OutwardPath {
+                    line,
+                    level: 0,
+                    uses_super: false,
+                    in_tests,
+                    rest: at + 2,
+                });
             }
             "super" if starts_path && token(at + 1) == "::" && !is_visibility => {
-                let climbs = (0..).take_while(|n| token(at + 2 * n) == "super").count();
+                let supers = (0..).take_while(|n| token(at + 2 * n) == "super").count();
                 let inline = braces.iter().flatten().count();
-                let level = (depth + inline).saturating_sub(climbs);
+                let level = (depth + inline).saturating_sub(supers);
                 found.push(OutwardPath {
                     line,
                     level,
-                    climbs: true,
+                    uses_super: true,
                     in_tests,
-                    rest: at + 2 * climbs,
+                    rest: at + 2 * supers,
                 });
             }
             _ => {}

@@ -1,7 +1,8 @@
-//! No two folders import each other, directly or round other folders. Files may.
+//! No import cycle exists between folders, whether direct or indirect. Cycles between files are
+//! allowed.
 //!
-//! An import counts for the file that defines what is imported: `mod.rs` files that only hand a name
-//! on are looked through. Modules of tests do not count.
+//! An import is attributed to the file that defines the imported item, so re-exports are followed.
+//! Test modules are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,8 +11,8 @@ use std::path::Path;
 use crate::layers::Token;
 use crate::layers::source::{OutwardPath, heads, outward_paths, source_files, tokens};
 
-/// The rooms that have folders, or may get some.
-const ROOMS: &[&str] = &[
+/// The top-level modules that have subfolders or may get some.
+const MODULES: &[&str] = &[
     "access",
     "actors",
     "auth",
@@ -30,18 +31,18 @@ const ROOMS: &[&str] = &[
     "types",
 ];
 
-/// The import against the direction that `corridors` allows, and explains.
+/// The one import against the order of submodules. `module_order` explains it.
 const EXCEPTION: (&str, &str) = ("storage::state", "storage::migrate");
 
-/// A module's path from the crate's root on.
+/// The path of a module from the crate root.
 type Module = Vec<String>;
 
-/// The files of a room, by module.
+/// The files of a top-level module, keyed by module path.
 #[derive(Default)]
 struct Files {
-    /// The names that each hands on, with the path that they come from.
-    handed_on: BTreeMap<Module, BTreeMap<String, Module>>,
-    /// The paths that each uses.
+    /// The names that each file re-exports, with their source paths.
+    reexports: BTreeMap<Module, BTreeMap<String, Module>>,
+    /// The paths that each file uses.
     used: BTreeMap<Module, Vec<Module>>,
 }
 
@@ -57,8 +58,8 @@ fn leaves(tokens: &[Token]) -> Vec<Module> {
 
 /// The module of a source file.
 fn module(relative: &Path) -> Module {
-    let whole = relative.with_extension("");
-    let names = whole.iter().map(|part| part.to_string_lossy().into_owned());
+    let stem = relative.with_extension("");
+    let names = stem.iter().map(|part| part.to_string_lossy().into_owned());
     names.filter(|name| name != "mod").collect()
 }
 
@@ -67,37 +68,38 @@ impl Files {
         let (module, tokens) = (module(relative), tokens(text));
         let token = |at: usize| tokens.get(at).map_or("", |(_, token)| token.as_str());
         let mut paths = outward_paths(&tokens, module.len());
-        // A path may also begin with `self` or with a module inside this one.
+        // A path can also begin with `self` or with a child module.
         for at in (0..tokens.len()).filter(|at| *at == 0 || token(at - 1) != "::") {
             let is_inside = all.contains(&[&module[..], &[token(at).to_owned()]].concat());
             if token(at + 1) == "::" && (is_inside || token(at) == "self") {
                 let rest = if is_inside { at } else { at + 2 };
                 let (line, level) = (tokens[at].0, module.len());
-                paths.push(OutwardPath { line, level, climbs: false, in_tests: false, rest });
+                paths.push(OutwardPath { line, level, uses_super: false, in_tests: false, rest });
             }
         }
-        let handed_on = self.handed_on.entry(module.clone()).or_default();
+        let reexports = self.reexports.entry(module.clone()).or_default();
         let used = self.used.entry(module.clone()).or_default();
         for path in paths.iter().filter(|path| !path.in_tests) {
             let leaves = leaves(&tokens[path.rest..]).into_iter();
             let full = leaves.map(|rest| [&module[..path.level.min(module.len())], &rest].concat());
-            let is_handed_on = is_handed_on(&tokens, path.rest);
+            let is_reexport = is_reexport(&tokens, path.rest);
             for mut full in full {
                 full.retain(|name| name != "self");
-                match full.last().filter(|_| is_handed_on) {
-                    Some(name) => drop(handed_on.insert(name.clone(), full.clone())),
+                match full.last().filter(|_| is_reexport) {
+                    Some(name) => drop(reexports.insert(name.clone(), full.clone())),
                     None => used.push(full),
                 }
             }
         }
     }
 
-    /// The module that defines what a path leads to; none when it is not of this room.
+    /// Returns the module that defines the item at `path`, or `None` if it is outside this
+    /// top-level module.
     fn definition(&self, path: &[String]) -> Option<&Module> {
         let lengths = (1..=path.len()).rev();
-        let (module, handed_on) =
-            lengths.filter_map(|length| self.handed_on.get_key_value(&path[..length])).next()?;
-        match path.get(module.len()).and_then(|name| handed_on.get(name)) {
+        let (module, reexports) =
+            lengths.filter_map(|length| self.reexports.get_key_value(&path[..length])).next()?;
+        match path.get(module.len()).and_then(|name| reexports.get(name)) {
             Some(from) if from != path => {
                 let rest = &path[module.len() + 1..];
                 self.definition(&[&from[..], rest].concat())
@@ -113,8 +115,8 @@ impl Files {
         defined.filter(|imported| *imported != module).collect()
     }
 
-    /// Every import between two folders of one parent that is on a circle.
-    fn circles(&self) -> Vec<String> {
+    /// Returns every import between sibling folders that is part of a cycle.
+    fn cycles(&self) -> Vec<String> {
         let is_folder = |name: &[String]| {
             self.used.keys().any(|module| module.len() > name.len() && module.starts_with(name))
         };
@@ -145,58 +147,58 @@ impl Files {
             false
         };
         let edges = imports.iter().flat_map(|(from, to)| to.iter().map(move |to| (*from, *to)));
-        let on_circles = edges.filter(|(from, to)| reaches(to, from));
-        on_circles.map(|(from, to)| format!("{} -> {}", from.join("::"), to.join("::"))).collect()
+        let on_cycles = edges.filter(|(from, to)| reaches(to, from));
+        on_cycles.map(|(from, to)| format!("{} -> {}", from.join("::"), to.join("::"))).collect()
     }
 }
 
-/// Whether the path at `rest` is that of a `pub use`.
-fn is_handed_on(tokens: &[Token], rest: usize) -> bool {
+/// Returns whether the path at `rest` belongs to a `pub use`.
+fn is_reexport(tokens: &[Token], rest: usize) -> bool {
     let statement = tokens[..rest].iter().rev().map(|(_, token)| token.as_str());
     let mut statement = statement.take_while(|token| !matches!(*token, ";" | "{" | "}"));
     statement.any(|token| token == "use") && statement.any(|token| token == "pub")
 }
 
-fn circles(files: &[(&Path, String)]) -> Vec<String> {
+fn cycles(files: &[(&Path, String)]) -> Vec<String> {
     let all = files.iter().map(|(relative, _)| module(relative)).collect();
-    let mut room = Files::default();
+    let mut tree = Files::default();
     for (relative, text) in files {
-        room.add(relative, text, &all);
+        tree.add(relative, text, &all);
     }
-    room.circles()
+    tree.cycles()
 }
 
 #[test]
-fn no_folder_is_on_a_circle_of_imports() {
+fn no_folder_is_part_of_an_import_cycle() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut found = Vec::new();
-    for room in ROOMS {
+    for name in MODULES {
         let mut paths = Vec::new();
-        source_files(&root.join(room), &mut paths);
+        source_files(&root.join(name), &mut paths);
         let read = |path| fs::read_to_string(path).expect("a readable source file");
         let relative = |path| Path::strip_prefix(path, &root).expect("under the root");
         let files: Vec<_> = paths.iter().map(|path| (relative(path), read(path))).collect();
-        found.extend(circles(&files));
+        found.extend(cycles(&files));
     }
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
 
 #[test]
-fn a_circle_is_found_through_names_that_are_handed_on() {
+fn a_cycle_through_reexports_is_detected() {
     let found = |files: &[(&'static str, &str)]| {
         let files: Vec<_> =
             files.iter().map(|(path, text)| (Path::new(*path), (*text).to_owned())).collect();
-        circles(&files)
+        cycles(&files)
     };
-    let hands_on = ("room/mod.rs", "mod one;\nmod two;\npub use one::One;\npub use two::{Two};");
+    let root = ("room/mod.rs", "mod one;\nmod two;\npub use one::One;\npub use two::{Two};");
     let one = ("room/one/deep.rs", "use crate::room::Two;\npub struct One;");
     let folder = ("room/one/mod.rs", "mod deep;\npub use deep::One;");
     let beside = ("room/two/other.rs", "");
     let two = ("room/two/mod.rs", "pub struct Two;\nmod tests { use super::super::One; }");
-    assert!(found(&[hands_on, folder, one, two, beside]).is_empty());
+    assert!(found(&[root, folder, one, two, beside]).is_empty());
     let back = ("room/two/mod.rs", "use crate::room::{One, other};\npub struct Two;");
-    let circle = ["room::one -> room::two", "room::two -> room::one"];
-    assert_eq!(found(&[hands_on, folder, one, back, beside]), circle);
+    let cycle = ["room::one -> room::two", "room::two -> room::one"];
+    assert_eq!(found(&[root, folder, one, back, beside]), cycle);
     let file = ("room/one.rs", "use super::Two;\npub struct One;");
-    assert!(found(&[hands_on, file, back, beside]).is_empty(), "a file may");
+    assert!(found(&[root, file, back, beside]).is_empty(), "a file may be part of a cycle");
 }
