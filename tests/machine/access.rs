@@ -1,4 +1,4 @@
-//! Users, roles and keys.
+//! Users, roles and access keys.
 
 use chainfire::machine::StoredResponse;
 use chainfire::types::access::{
@@ -30,14 +30,14 @@ fn key(id: &str, user: &str) -> AccessKey {
     }
 }
 
-fn ask(store: &mut MemoryView, operation: AccessOperation) -> StoredResponse {
+fn execute(store: &mut MemoryView, operation: AccessOperation) -> StoredResponse {
     store.execute(Operation::Access(operation))
 }
 
-/// Asks for a change that must be made; answers the revision it raised the tables to.
+/// Applies a change that must succeed, and returns the new auth revision.
 fn change(store: &mut MemoryView, operation: AccessOperation) -> u64 {
     let before = store.access.revision;
-    match ask(store, operation) {
+    match execute(store, operation) {
         Ok(OperationResponse::Access(response)) => {
             assert_eq!(response.auth_revision, store.access.revision);
             assert_eq!(response.auth_revision, before + 1, "every change raises the revision");
@@ -49,7 +49,7 @@ fn change(store: &mut MemoryView, operation: AccessOperation) -> u64 {
 
 fn refused(store: &mut MemoryView, operation: AccessOperation) -> AccessError {
     let before = store.access.clone();
-    match ask(store, operation) {
+    match execute(store, operation) {
         Err(OperationError::Access(error)) => {
             assert_eq!(store.access, before, "a refusal changes nothing");
             assert!(!error.to_string().contains('\n'));
@@ -64,16 +64,16 @@ fn grant(role: &str, kind: PermissionKind, range: KeyRange) -> AccessOperation {
     AccessOperation::GrantPermission { role: name(role), permission }
 }
 
-/// A cluster that has begun.
-fn begun() -> MemoryView {
+/// Returns a store with the root user and its access key R1.
+fn bootstrapped() -> MemoryView {
     let mut store = MemoryView::new();
     change(&mut store, AccessOperation::Bootstrap(key("R1", ROOT).into()));
     store
 }
 
-/// A cluster with a second administrator, `ann`, whose key is A1.
+/// Returns a store with a second administrator, `ann`, whose access key is A1.
 fn with_ann() -> MemoryView {
-    let mut store = begun();
+    let mut store = bootstrapped();
     change(&mut store, AccessOperation::AddUser { name: name("ann") });
     change(&mut store, AccessOperation::GrantRole { user: name("ann"), role: name(ROOT) });
     change(&mut store, AccessOperation::CreateKey { key: key("A1", "ann").into(), now_seconds: 0 });
@@ -81,13 +81,13 @@ fn with_ann() -> MemoryView {
 }
 
 #[test]
-fn a_cluster_begins_once_with_root_and_its_key() {
-    let mut store = begun();
-    assert_eq!(store.revision, 1, "users are no change of the key space");
+fn root_and_its_key_are_bootstrapped_once() {
+    let mut store = bootstrapped();
+    assert_eq!(store.revision, 1, "users do not change the key space");
     let root = &store.access.users[ROOT];
     assert!(root.active && root.roles.contains(ROOT));
     assert_eq!(store.access.keys["R1"].user, ROOT);
-    let again = ask(&mut store, AccessOperation::Bootstrap(key("R2", "eve").into()));
+    let again = execute(&mut store, AccessOperation::Bootstrap(key("R2", "eve").into()));
     assert!(
         matches!(again, Ok(OperationResponse::Access(response)) if response.auth_revision == 1)
     );
@@ -96,23 +96,23 @@ fn a_cluster_begins_once_with_root_and_its_key() {
 }
 
 #[test]
-fn the_last_administrator_stays_whatever_way_it_would_go() {
-    let ways: [fn() -> AccessOperation; 5] = [
+fn no_operation_removes_the_last_administrator() {
+    let removals: [fn() -> AccessOperation; 5] = [
         || AccessOperation::RemoveUser { name: name(ROOT) },
         || AccessOperation::SetUserActive { name: name(ROOT), active: false },
         || AccessOperation::RevokeRole { user: name(ROOT), role: name(ROOT) },
         || AccessOperation::SetKeyActive { id: name("R1"), active: false },
         || AccessOperation::RemoveKey { id: name("R1") },
     ];
-    for way in ways {
-        let mut store = begun();
-        assert_eq!(refused(&mut store, way()), AccessError::LastAdministrator);
-        // Somebody with the role but no key cannot manage users.
+    for removal in removals {
+        let mut store = bootstrapped();
+        assert_eq!(refused(&mut store, removal()), AccessError::LastAdministrator);
+        // A user with the root role but no access key does not count as an administrator.
         change(&mut store, AccessOperation::AddUser { name: name("bob") });
         change(&mut store, AccessOperation::GrantRole { user: name("bob"), role: name(ROOT) });
-        assert_eq!(refused(&mut store, way()), AccessError::LastAdministrator);
+        assert_eq!(refused(&mut store, removal()), AccessError::LastAdministrator);
         let mut store = with_ann();
-        change(&mut store, way());
+        change(&mut store, removal());
         let left = refused(&mut store, AccessOperation::RemoveUser { name: name("ann") });
         assert_eq!(left, AccessError::LastAdministrator);
     }
@@ -120,7 +120,7 @@ fn the_last_administrator_stays_whatever_way_it_would_go() {
 
 #[test]
 fn a_user_has_two_keys_at_most_active_or_not() {
-    let mut store = begun();
+    let mut store = bootstrapped();
     change(&mut store, AccessOperation::CreateKey { key: key("R2", ROOT).into(), now_seconds: 0 });
     change(&mut store, AccessOperation::SetKeyActive { id: name("R1"), active: false });
     let third = AccessOperation::CreateKey { key: key("R3", ROOT).into(), now_seconds: 0 };
@@ -136,8 +136,8 @@ fn a_user_has_two_keys_at_most_active_or_not() {
 }
 
 #[test]
-fn temporary_keys_have_a_limit_of_their_own_and_make_room_when_they_have_ended() {
-    let mut store = begun();
+fn temporary_keys_have_their_own_limit_and_expired_ones_are_evicted() {
+    let mut store = bootstrapped();
     let temporary = |id: &str, ends_seconds, now_seconds| {
         let mut key = key(id, ROOT);
         (key.limits.is_temporary, key.limits.ends_seconds) = (true, ends_seconds);
@@ -153,12 +153,12 @@ fn temporary_keys_have_a_limit_of_their_own_and_make_room_when_they_have_ended()
     change(&mut store, temporary("T", 200, 100));
     let left: Vec<_> = store.access.keys.keys().map(String::as_str).collect();
     assert_eq!(left, ["R1", "R2", "T"]);
-    let endless = refused(&mut store, temporary("E", 0, 100));
-    assert!(matches!(endless, AccessError::Invalid { .. }), "{endless}");
+    let without_expiry = refused(&mut store, temporary("E", 0, 100));
+    assert!(matches!(without_expiry, AccessError::Invalid { .. }), "{without_expiry}");
 }
 
 #[test]
-fn a_user_that_goes_takes_its_keys_along_and_a_role_leaves_its_users() {
+fn removing_a_user_removes_its_keys_and_removing_a_role_revokes_it() {
     let mut store = with_ann();
     change(&mut store, AccessOperation::AddRole { name: name("reader") });
     for user in [ROOT, "ann"] {
@@ -172,7 +172,7 @@ fn a_user_that_goes_takes_its_keys_along_and_a_role_leaves_its_users() {
 
 #[test]
 fn a_permission_replaces_the_one_for_the_same_range() {
-    let mut store = begun();
+    let mut store = bootstrapped();
     change(&mut store, AccessOperation::AddRole { name: name("r") });
     change(&mut store, grant("r", PermissionKind::Read, KeyRange::prefix("a/")));
     change(&mut store, grant("r", PermissionKind::ReadWrite, KeyRange::prefix("a/")));
@@ -192,8 +192,8 @@ fn a_permission_replaces_the_one_for_the_same_range() {
 }
 
 #[test]
-fn what_does_not_exist_or_exists_already_is_named() {
-    let mut store = begun();
+fn missing_and_duplicate_names_are_reported() {
+    let mut store = bootstrapped();
     change(&mut store, AccessOperation::AddRole { name: name("r") });
     let cases = [
         (
@@ -227,8 +227,8 @@ fn what_does_not_exist_or_exists_already_is_named() {
 }
 
 #[test]
-fn what_is_malformed_is_refused() {
-    let mut store = begun();
+fn a_malformed_operation_is_rejected() {
+    let mut store = bootstrapped();
     let empty = AccessKey { sealed_secret: Vec::new().into(), ..key("K", ROOT) };
     let long = AccessKey { sealed_secret: vec![0; 257].into(), ..key("K", ROOT) };
     for operation in [
@@ -248,7 +248,7 @@ fn what_is_malformed_is_refused() {
 }
 
 #[test]
-fn asking_for_what_is_so_already_changes_nothing() {
+fn a_redundant_operation_changes_nothing() {
     let mut store = with_ann();
     let before = store.access.clone();
     for operation in [
@@ -256,14 +256,15 @@ fn asking_for_what_is_so_already_changes_nothing() {
         AccessOperation::GrantRole { user: name("ann"), role: name(ROOT) },
         AccessOperation::SetKeyActive { id: name("A1"), active: true },
     ] {
-        assert!(ask(&mut store, operation).is_ok());
+        assert!(execute(&mut store, operation).is_ok());
         assert_eq!(store.access, before);
     }
 }
 
-/// A cluster with a user `bob` who may write under `b/`, by the role `r` and the key B1.
+/// Returns a store with a user `bob`, who has the access key B1 and may write under `b/` through
+/// the role `r`.
 fn with_bob() -> MemoryView {
-    let mut store = begun();
+    let mut store = bootstrapped();
     change(&mut store, AccessOperation::AddUser { name: name("bob") });
     change(&mut store, AccessOperation::AddRole { name: name("r") });
     change(&mut store, grant("r", PermissionKind::Write, KeyRange::prefix("b/")));
@@ -272,8 +273,8 @@ fn with_bob() -> MemoryView {
     store
 }
 
-/// What becomes of bob's `sequence`th write, let in at the door by the rules of `auth_revision`.
-fn bobs(
+/// Applies a write by `bob` that the receiving node authorized at `auth_revision`.
+fn write_as_bob(
     store: &mut MemoryView,
     sequence: u64,
     auth_revision: u64,
@@ -281,7 +282,7 @@ fn bobs(
 ) -> StoredResponse {
     let mut command = crate::support::requests::command(9, sequence, 1, 0, operation);
     if let Some(RequestName::Session(id)) = &mut command.request_id {
-        // As a client whose session has just ended with its user.
+        // Act as a client that starts a new session, because removing a user expires its sessions.
         id.begun_ms = store.forgotten.sessions_before_ms;
     }
     let command = Command { principal: Principal(name("bob")), auth_revision, ..command };
@@ -293,8 +294,8 @@ fn is_denied(response: &StoredResponse) -> bool {
 }
 
 #[test]
-fn a_permission_that_was_revoked_since_the_door_is_asked_again_at_apply() {
-    let takings: [fn() -> AccessOperation; 7] = [
+fn a_permission_revoked_after_authorization_is_checked_again_at_apply() {
+    let revocations: [fn() -> AccessOperation; 7] = [
         || AccessOperation::RevokePermission { role: name("r"), range: KeyRange::prefix("b/") },
         || grant("r", PermissionKind::Read, KeyRange::prefix("b/")),
         || AccessOperation::RevokeRole { user: name("bob"), role: name("r") },
@@ -303,35 +304,35 @@ fn a_permission_that_was_revoked_since_the_door_is_asked_again_at_apply() {
         || AccessOperation::SetKeyActive { id: name("B1"), active: false },
         || AccessOperation::RemoveUser { name: name("bob") },
     ];
-    for taking in takings {
+    for revocation in revocations {
         let mut store = with_bob();
-        let acceptor = store.access.revision;
-        assert!(bobs(&mut store, 1, acceptor, put("b/1", "v")).is_ok());
-        change(&mut store, taking());
+        let authorized_at = store.access.revision;
+        assert!(write_as_bob(&mut store, 1, authorized_at, put("b/1", "v")).is_ok());
+        change(&mut store, revocation());
         let revision = store.revision;
-        let refused = bobs(&mut store, 2, acceptor, put("b/2", "v"));
-        assert!(is_denied(&refused), "{:?}: {refused:?}", taking());
+        let refused = write_as_bob(&mut store, 2, authorized_at, put("b/2", "v"));
+        assert!(is_denied(&refused), "{:?}: {refused:?}", revocation());
         assert_eq!(store.revision, revision, "nothing was written");
-        // The refusal is an answer like any other: it stays, whatever is granted later.
+        // The denial is stored like any other response, so a retry gets it whatever changes later.
         change(&mut store, AccessOperation::AddUser { name: name("eve") });
         let now = store.access.revision;
-        assert_eq!(bobs(&mut store, 2, now, put("b/2", "v")), refused);
+        assert_eq!(write_as_bob(&mut store, 2, now, put("b/2", "v")), refused);
     }
 }
 
 #[test]
-fn a_change_that_takes_nothing_away_refuses_nothing() {
+fn an_unrelated_access_change_denies_no_permitted_write() {
     let mut store = with_bob();
-    let acceptor = store.access.revision;
+    let authorized_at = store.access.revision;
     change(&mut store, AccessOperation::AddUser { name: name("eve") });
     change(&mut store, AccessOperation::CreateKey { key: key("B2", "bob").into(), now_seconds: 0 });
     change(&mut store, AccessOperation::SetKeyActive { id: name("B1"), active: false });
-    assert!(bobs(&mut store, 1, acceptor, put("b/1", "v")).is_ok(), "B2 is active");
-    assert!(is_denied(&bobs(&mut store, 2, acceptor, put("c", "v"))));
-    assert!(is_denied(&bobs(&mut store, 3, acceptor, compact(1))));
+    assert!(write_as_bob(&mut store, 1, authorized_at, put("b/1", "v")).is_ok(), "B2 is active");
+    assert!(is_denied(&write_as_bob(&mut store, 2, authorized_at, put("c", "v"))));
+    assert!(is_denied(&write_as_bob(&mut store, 3, authorized_at, compact(1))));
     let access = Operation::Access(AccessOperation::AddUser { name: name("mallory") });
-    assert!(is_denied(&bobs(&mut store, 4, acceptor, access)));
-    // Somebody who was never there has no rights either; the cluster needs none.
+    assert!(is_denied(&write_as_bob(&mut store, 4, authorized_at, access)));
+    // An unknown user has no permissions. The cluster itself needs none.
     let write = crate::support::requests::command(8, 1, 1, 0, put("x", "v"));
     let ghost = Command { principal: Principal(name("ghost")), ..write.clone() };
     assert!(is_denied(&store.apply(&ghost).response));
@@ -346,14 +347,14 @@ fn a_change_that_takes_nothing_away_refuses_nothing() {
 
 #[test]
 fn the_last_use_of_a_key_is_its_newest_day() {
-    let mut store = begun();
+    let mut store = bootstrapped();
     let note = |day: u32, key: &str| AccessOperation::NoteUse { day, keys: vec![name(key)] };
     change(&mut store, note(7, "R1"));
     assert_eq!(store.access.keys["R1"].used_day, 7);
-    // An older day, and a key that is gone, change nothing.
+    // An earlier day and an unknown key change nothing.
     for unchanged in [note(6, "R1"), note(9, "X1")] {
         let before = store.access.clone();
-        assert!(ask(&mut store, unchanged).is_ok());
+        assert!(execute(&mut store, unchanged).is_ok());
         assert_eq!(store.access, before);
     }
 }

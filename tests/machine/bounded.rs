@@ -1,4 +1,4 @@
-//! What one command may visit, and deletes of more than that.
+//! The limit on the keys that one command visits, and staged deletes.
 
 use chainfire::machine::{ApplyLimits, LeaseLimits, SessionLimits, SignatureLimits};
 use chainfire::types::limits::{DELETE_KEYS_AT_ONCE_MAX, KEYS_VISITED_MAX};
@@ -25,7 +25,7 @@ const LIMITS: ApplyLimits = ApplyLimits {
 const REFUSED: Result<OperationResponse, OperationError> =
     Err(OperationError::TooManyKeysVisited { max: LIMITS.keys_visited_max });
 
-/// A store with so many keys `k000`, `k001`...
+/// Returns a store with the keys `k000`, `k001` and so on.
 fn store_of(keys: u32) -> MemoryView {
     let mut store = MemoryView::new();
     for number in 0..keys {
@@ -35,7 +35,7 @@ fn store_of(keys: u32) -> MemoryView {
     store
 }
 
-/// Applies an operation of the cluster's own within [`LIMITS`].
+/// Applies an operation without a request ID, under [`LIMITS`].
 fn execute(
     store: &mut MemoryView,
     operation: Operation,
@@ -84,7 +84,8 @@ fn a_small_command_over_a_large_store_is_refused_after_bounded_work() {
     let compares = vec![holds_for_all(); 128];
     let nested = TxnOperation::Txn(TxnRequest { compares: compares.clone(), ..all_of(vec![]) });
     let request = TxnRequest { compares, ..all_of(vec![nested]) };
-    // 102,400 visits: what 128 compares over 200,000 keys are 25 millions of.
+    // This needs 102,400 visits. Without the limit, 128 compares over 200,000 keys would need 25
+    // million.
     let command = command(1, 1, 1, 0, Operation::Txn(request));
     let applied = store.apply_within(&command, &limits);
     let max = KEYS_VISITED_MAX;
@@ -110,14 +111,14 @@ fn exists_none() -> chainfire::types::Compare {
 }
 
 #[test]
-fn a_delete_of_many_keys_is_visible_at_once_and_written_out_in_bounded_steps() {
+fn a_large_delete_is_visible_immediately_and_written_in_bounded_steps() {
     let mut store = store_of(20);
     let before = store.revision;
     let staged = execute(&mut store, delete(KeyRange::prefix("k")));
     let revision = before + 1;
     assert_eq!(staged, Ok(OperationResponse::DeleteStaged { revision }));
-    assert_eq!(pairs_at(&store, 0), [], "all of it is gone");
-    assert_eq!(pairs_at(&store, before).len(), 20, "and is there before");
+    assert_eq!(pairs_at(&store, 0), [], "all keys are deleted");
+    assert_eq!(pairs_at(&store, before).len(), 20, "the previous revision has them");
 
     let put_back = store.execute(put("k010", "new")).expect("a put");
     assert!(matches!(put_back, OperationResponse::Put(_)));
@@ -125,7 +126,7 @@ fn a_delete_of_many_keys_is_visible_at_once_and_written_out_in_bounded_steps() {
     assert_eq!((again.len(), again[0].version, again[0].create_revision), (1, 1, revision + 1));
     let refused = store.execute(compact(revision));
     assert_eq!(refused, Err(OperationError::DeleteUnderWay { revision }));
-    store.execute(compact(before)).expect("below it there is nothing to wait for");
+    store.execute(compact(before)).expect("earlier revisions can be compacted");
 
     let mut steps = 0;
     loop {
@@ -142,21 +143,21 @@ fn a_delete_of_many_keys_is_visible_at_once_and_written_out_in_bounded_steps() {
     assert_eq!(steps, 3, "20 keys, 8 at a time");
     assert_eq!(pairs_at(&store, revision), []);
     assert_eq!(pairs_at(&store, 0), again);
-    store.execute(compact(store.revision)).expect("nothing is under way any more");
+    store.execute(compact(store.revision)).expect("the delete is finished");
 }
 
 #[test]
-fn the_client_of_a_staged_delete_finds_its_own_answer_in_the_end() {
+fn a_retry_of_a_staged_delete_gets_the_final_response_once_it_is_finished() {
     let mut store = store_of(20);
-    let asked = command(7, 1, 1, 0, delete(KeyRange::prefix("k")));
-    let first = store.apply_within(&asked, &LIMITS).response.expect("a delete");
+    let request = command(7, 1, 1, 0, delete(KeyRange::prefix("k")));
+    let first = store.apply_within(&request, &LIMITS).response.expect("a delete");
     let OperationResponse::DeleteStaged { revision } = first else { panic!("{first:?}") };
-    assert_eq!(store.apply_within(&asked, &LIMITS).response, Ok(first), "a retry waits too");
+    assert_eq!(store.apply_within(&request, &LIMITS).response, Ok(first), "a retry waits too");
     while !store.deletes.is_empty() {
         execute(&mut store, Operation::ContinueDelete { revision, keys: u64::MAX })
             .expect("a step");
     }
-    let response = store.apply_within(&asked, &LIMITS).response.expect("the answer was kept");
+    let response = store.apply_within(&request, &LIMITS).response.expect("the response was stored");
     let OperationResponse::DeleteRange(response) = response else { panic!("{response:?}") };
     assert_eq!((response.revision, response.deleted), (revision, 20));
     let late = execute(&mut store, Operation::ContinueDelete { revision, keys: u64::MAX });
@@ -164,7 +165,7 @@ fn the_client_of_a_staged_delete_finds_its_own_answer_in_the_end() {
 }
 
 #[test]
-fn only_so_many_deletes_are_staged_and_few_keys_or_previous_pairs_are_not() {
+fn the_number_of_staged_deletes_is_limited_and_small_deletes_are_not_staged() {
     assert_eq!(ApplyLimits::default().delete_keys_at_once_max, DELETE_KEYS_AT_ONCE_MAX);
     let mut store = store_of(40);
     let range =

@@ -1,4 +1,4 @@
-//! Compaction as far as reads see it.
+//! The effect of compaction on reads.
 
 use chainfire::machine::Change;
 use chainfire::types::{
@@ -9,7 +9,7 @@ use crate::machine::{put_response, read, read_all, store_of};
 use crate::support::requests::{at_revision, command, compact, delete, put, put_request};
 
 #[test]
-fn compaction_makes_no_revision_and_changes_nothing_that_is_current() {
+fn compaction_creates_no_revision_and_keeps_the_current_pairs() {
     let mut store = store_of(&[("a", "1"), ("a", "2"), ("b", "1")]);
     let before = read_all(&store);
     assert_eq!(
@@ -20,7 +20,7 @@ fn compaction_makes_no_revision_and_changes_nothing_that_is_current() {
 }
 
 #[test]
-fn at_or_below_the_compacted_revision_there_is_nothing_left_to_compact() {
+fn compacting_at_or_below_the_compacted_revision_is_rejected() {
     let mut store = store_of(&[("a", "1"), ("a", "2")]);
     let nothing_yet = store.execute(compact(0));
     assert_eq!(nothing_yet, Err(OperationError::Compacted { requested: 0, compact_revision: 0 }));
@@ -32,7 +32,7 @@ fn at_or_below_the_compacted_revision_there_is_nothing_left_to_compact() {
 }
 
 #[test]
-fn the_future_cannot_be_compacted() {
+fn a_future_revision_cannot_be_compacted() {
     let mut store = store_of(&[("a", "1")]);
     let refused = store.execute(compact(3));
     assert_eq!(refused, Err(OperationError::FutureRevision { requested: 3, current: 2 }));
@@ -40,7 +40,7 @@ fn the_future_cannot_be_compacted() {
 }
 
 #[test]
-fn the_revision_goes_on_when_everything_was_deleted_and_compacted() {
+fn revisions_continue_after_everything_is_deleted_and_compacted() {
     let mut store = store_of(&[("a", "1")]);
     store.execute(delete(KeyRange::all())).unwrap();
     store.execute(compact(3)).unwrap();
@@ -60,7 +60,7 @@ fn a_key_deleted_before_the_compacted_revision_is_gone_at_it() {
 }
 
 #[test]
-fn a_compaction_is_the_only_change_it_makes() {
+fn a_compaction_produces_a_single_change() {
     let mut store = store_of(&[("a", "1")]);
     let mut write = command(1, 1, 1, 0, compact(2));
     write.request_id = None;

@@ -1,4 +1,4 @@
-//! The bytes of what goes through the log about nodes and joins.
+//! Golden bytes of the log commands for nodes and joins.
 
 use chainfire::types::{
     ClusterOperation, ClusterOperationResponse, JoinPhase, JoinProgress, JoinRequest, JoinTarget,
@@ -62,7 +62,7 @@ fn operations_are_encoded_as_pinned() {
 }
 
 #[test]
-fn answers_and_refusals_are_encoded_as_pinned() {
+fn responses_and_errors_are_encoded_as_pinned() {
     let ticket = ClusterOperationResponse::Ticket(JoinTicket { join_id: 5, node_id: 4 });
     assert_eq!(hex(&OperationResponse::Cluster(ticket)), "06000504");
     assert_eq!(hex(&OperationResponse::Cluster(ClusterOperationResponse::Done)), "0601");

@@ -1,7 +1,7 @@
-//! The bytes of what lies in the log and in the state, pinned.
+//! Golden bytes of the commands in the log and the responses in the state.
 //!
-//! A failure here means that a release would not read what the last one wrote. Fields and variants
-//! are only appended; a change of meaning is a new `COMMAND_FORMAT_VERSION`.
+//! A failure here means that this build cannot read what the previous release wrote. Fields and
+//! variants may only be appended. A change of meaning needs a new `COMMAND_FORMAT_VERSION`.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Compares all before it fails, so that one run shows every difference.
+/// Collects mismatches and fails when dropped, so that one run shows all of them.
 #[derive(Default)]
 struct Differences(Vec<String>);
 
@@ -200,7 +200,7 @@ fn commands_are_encoded_as_pinned() {
         ..command(Operation::Compact(CompactRequest { revision: 1 }))
     };
     let pinned = format!("010101{}ac02840705616c69636505c0843d0301", "07".repeat(32));
-    differences.compare("by its signature", &signed.encode(), &pinned);
+    differences.compare("with a signature as request ID", &signed.encode(), &pinned);
     assert_eq!(Command::decode(&signed.encode()), Ok(signed));
     let own = Command { request_id: None, ..command(Operation::Put(PutRequest::default())) };
     differences.compare(
@@ -251,7 +251,7 @@ fn access_operations() -> [(AccessOperation, &'static str); 15] {
 }
 
 #[test]
-fn what_is_not_a_command_is_named() {
+fn invalid_command_bytes_get_a_specific_decode_error() {
     let bytes = command(Operation::Put(put())).encode();
     assert_eq!(Command::decode(&[]), Err(CommandDecodeError::Empty));
     let mut newer = bytes.to_vec();
@@ -334,7 +334,7 @@ fn responses() -> [(OperationResponse, &'static str); 8] {
 }
 
 #[test]
-fn stored_answers_are_encoded_as_pinned() {
+fn stored_responses_are_encoded_as_pinned() {
     let mut differences = Differences::default();
     for (response, pinned) in responses() {
         differences.stored::<StoredResponse>(&Ok(response), pinned);

@@ -18,7 +18,7 @@ fn apply(store: &mut MemoryView, format: u8, now_ms: u64, operation: Operation) 
         operation,
     };
     let Ok(applied) = apply_in(format, store, &command, &ApplyLimits::default());
-    store.follow(&command, &applied.changes);
+    store.commit(&command, &applied.changes);
     applied.response
 }
 
@@ -90,7 +90,7 @@ fn a_step_that_would_break_the_history_changes_nothing() {
 }
 
 #[test]
-fn an_import_begins_only_in_format_2_and_in_a_store_that_nobody_else_has_filled() {
+fn an_import_begins_only_in_format_2_and_in_a_store_without_other_writes() {
     let first = apply(&mut MemoryView::new(), 1, 0, Operation::Put(begin(1).to_put()));
     assert_eq!(first, Err(OperationError::EmptyKey));
     assert!(step(&mut store_of(&[("a", "")]), &begin(2)).unwrap_err().contains("in use"));
@@ -108,7 +108,7 @@ fn an_import_begins_only_in_format_2_and_in_a_store_that_nobody_else_has_filled(
 }
 
 #[test]
-fn nothing_else_writes_or_expires_until_the_end_renews_every_lease() {
+fn an_import_blocks_writes_and_expiry_and_renews_every_lease_when_it_finishes() {
     let mut store = importing();
     step(&mut store, &Step::Leases { granted: vec![(-7, 10)], removed: Vec::new() }).unwrap();
     append(&mut store, true, &[KeyChange { lease: -7, ..pair("a", [5, 5, 1]) }]).unwrap();

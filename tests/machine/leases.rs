@@ -1,4 +1,4 @@
-//! Leases and the keys that live with them.
+//! Leases and their attached keys.
 
 use chainfire::machine::ApplyLimits;
 use chainfire::types::limits::LEASE_TTL_SECONDS_MAX;
@@ -11,7 +11,7 @@ use crate::machine::{read_all, store_of};
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{all_of, delete, put, put_request, txn_put};
 
-/// An operation at a replicated time.
+/// Applies an operation at the replicated time `now_ms`.
 fn at(
     store: &mut MemoryView,
     now_ms: u64,
@@ -54,19 +54,19 @@ fn keys(store: &MemoryView) -> Vec<String> {
 }
 
 #[test]
-fn a_lease_is_granted_for_at_least_what_was_asked() {
+fn a_lease_is_granted_for_at_least_the_requested_ttl() {
     let mut store = MemoryView::new();
-    for (id, asked, granted) in [(1, 10, 10), (2, 0, 2), (3, -7, 2)] {
+    for (id, requested, granted) in [(1, 10, 10), (2, 0, 2), (3, -7, 2)] {
         let expected = GrantLeaseResponse { revision: 1, id, ttl_seconds: granted };
-        let response = at(&mut store, 5, grant(id, asked));
+        let response = at(&mut store, 5, grant(id, requested));
         assert_eq!(response, Ok(OperationResponse::GrantLease(expected)));
     }
     assert_eq!(store.leases[&1].deadline_ms, 10_005);
-    assert_eq!(store.revision, 1, "a lease makes no revision");
+    assert_eq!(store.revision, 1, "a grant creates no revision");
 }
 
 #[test]
-fn what_makes_no_sense_of_a_lease_is_refused_by_name() {
+fn an_invalid_lease_operation_gets_a_specific_error() {
     let mut store = MemoryView::new();
     at(&mut store, 0, grant(1, 10)).unwrap();
     for (operation, refusal) in [
@@ -90,7 +90,7 @@ fn what_makes_no_sense_of_a_lease_is_refused_by_name() {
 }
 
 #[test]
-fn a_lease_takes_its_keys_along_in_one_revision_and_in_key_order() {
+fn revoking_a_lease_deletes_its_keys_in_one_revision_and_in_key_order() {
     let mut store = store_of(&[("a", "kept")]);
     at(&mut store, 0, grant(7, 10)).unwrap();
     for key in ["c", "b", "d"] {
@@ -109,7 +109,7 @@ fn a_lease_takes_its_keys_along_in_one_revision_and_in_key_order() {
 }
 
 #[test]
-fn the_end_of_a_lease_without_keys_makes_no_revision() {
+fn revoking_a_lease_without_keys_creates_no_revision() {
     let mut store = store_of(&[("a", "1")]);
     at(&mut store, 0, grant(7, 10)).unwrap();
     let revoked = at(&mut store, 0, Operation::RevokeLease { id: 7 });
@@ -135,24 +135,24 @@ fn a_key_belongs_to_the_lease_of_its_newest_version() {
 }
 
 #[test]
-fn a_lease_expires_only_by_the_deadline_that_it_has() {
+fn a_lease_expires_only_at_its_current_deadline() {
     let mut store = MemoryView::new();
     at(&mut store, 0, grant(7, 10)).unwrap();
     at(&mut store, 0, leased("k", 7)).unwrap();
     at(&mut store, 9_999, expire(7, 10_000)).unwrap();
-    assert_eq!(keys(&store), ["k"], "it is not over yet");
+    assert_eq!(keys(&store), ["k"], "the deadline has not passed");
     at(&mut store, 9_999, Operation::RenewLeases { ids: vec![7, 8] }).unwrap();
     at(&mut store, 30_000, expire(7, 10_000)).unwrap();
-    assert_eq!(keys(&store), ["k"], "it was renewed since that was decided");
+    assert_eq!(keys(&store), ["k"], "the lease was renewed after the expiry was proposed");
     at(&mut store, 30_000, expire(7, 19_999)).unwrap();
     assert!(keys(&store).is_empty());
     let renewed = at(&mut store, 30_000, Operation::RenewLeases { ids: vec![7] }).unwrap();
     let OperationResponse::RenewLeases(renewed) = renewed else { panic!("{renewed:?}") };
-    assert_eq!(renewed.ttl_seconds, [0], "it is gone");
+    assert_eq!(renewed.ttl_seconds, [0], "the lease has expired");
 }
 
 #[test]
-fn a_lease_of_many_keys_ends_at_once_and_is_written_out_in_steps() {
+fn revoking_a_large_lease_is_visible_immediately_and_written_in_steps() {
     let limits =
         ApplyLimits { delete_keys_at_once_max: 4, delete_step_keys: 3, ..ApplyLimits::default() };
     let mut store = MemoryView::new();
@@ -165,8 +165,8 @@ fn a_lease_of_many_keys_ends_at_once_and_is_written_out_in_steps() {
     at(&mut store, 0, put("other", "v")).unwrap();
     let ended = at_within(&mut store, 0, Operation::RevokeLease { id: 7 }, &limits).unwrap();
     let revision = ended.revision();
-    assert_eq!(keys(&store), ["other"], "nobody sees it half done");
-    // One of them is put anew, and another deleted, before its turn comes.
+    assert_eq!(keys(&store), ["other"], "no partial delete is visible");
+    // Before their tombstones are written, one key is put again and another is deleted.
     at_within(&mut store, 0, put("k5", "new"), &limits).unwrap();
     at_within(&mut store, 0, delete(KeyRange::single("k6")), &limits).unwrap();
     let mut steps = 0;
@@ -178,15 +178,15 @@ fn a_lease_of_many_keys_ends_at_once_and_is_written_out_in_steps() {
     assert!((3..=4).contains(&steps), "{steps}");
     assert_eq!(keys(&store), ["k5", "other"]);
     assert!(store.leased_keys.is_empty());
-    let ends = names
+    let tombstones = names
         .iter()
         .filter(|name| *name != "k5")
         .map(|name| store.history[name.as_bytes()].last().unwrap());
-    assert!(ends.into_iter().all(|(at, meta)| at.main == revision && meta.is_none()));
+    assert!(tombstones.into_iter().all(|(at, meta)| at.main == revision && meta.is_none()));
 }
 
 #[test]
-fn a_transaction_attaches_and_detaches_as_a_whole() {
+fn a_transaction_attaches_and_detaches_keys_atomically() {
     let mut store = MemoryView::new();
     at(&mut store, 0, grant(7, 10)).unwrap();
     at(&mut store, 0, leased("a", 7)).unwrap();
@@ -198,7 +198,7 @@ fn a_transaction_attaches_and_detaches_as_a_whole() {
 }
 
 #[test]
-fn a_lease_of_the_same_name_keeps_its_own_keys_while_the_old_ones_go() {
+fn a_reused_lease_id_keeps_its_new_keys_while_the_old_ones_are_deleted() {
     let mut store = MemoryView::new();
     let limits = ApplyLimits { delete_keys_at_once_max: 4, ..ApplyLimits::default() };
     at(&mut store, 0, grant(7, 10)).unwrap();
@@ -220,7 +220,7 @@ fn a_lease_of_the_same_name_keeps_its_own_keys_while_the_old_ones_go() {
 }
 
 #[test]
-fn a_key_is_attached_to_a_foreign_lease_by_whoever_may_write_its_keys() {
+fn attaching_to_another_users_lease_needs_write_permission_on_its_keys() {
     use chainfire::types::access::{Permission, PermissionKind};
     use chainfire::types::{AccessKey, AccessOperation, TxnOperation, TxnRequest};
     let mut store = MemoryView::new();
@@ -247,7 +247,7 @@ fn a_key_is_attached_to_a_foreign_lease_by_whoever_may_write_its_keys() {
             at(&mut store, 0, Operation::Access(operation)).unwrap();
         }
     }
-    let mut ask = |user: &str, operation| {
+    let mut apply_as = |user: &str, operation| {
         let command = Command {
             request_id: None,
             principal: Principal(user.to_owned()),
@@ -257,13 +257,13 @@ fn a_key_is_attached_to_a_foreign_lease_by_whoever_may_write_its_keys() {
         };
         store.apply_within(&command, &ApplyLimits::default()).response
     };
-    ask("ann", grant(7, 10)).unwrap();
-    ask("bob", leased("bob/1", 7)).expect("it has no keys yet");
-    ask("ann", leased("ann/1", 7)).expect("it is hers");
+    apply_as("ann", grant(7, 10)).unwrap();
+    apply_as("bob", leased("bob/1", 7)).expect("it has no keys yet");
+    apply_as("ann", leased("ann/1", 7)).expect("she owns the lease");
     let in_txn = TxnOperation::Put(PutRequest { lease: 7, ..put_request("bob/2", "v") });
     let in_txn = Operation::Txn(TxnRequest { failure: vec![in_txn], ..TxnRequest::default() });
     for refused in [leased("bob/2", 7), in_txn] {
-        let refused = ask("bob", refused);
+        let refused = apply_as("bob", refused);
         assert!(matches!(refused, Err(OperationError::PermissionDenied { .. })), "{refused:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What is refused without looking at the state.
+//! Request validation that does not depend on the state.
 
 use chainfire::machine::{validate, validate_range, validate_txn};
 use chainfire::types::limits::{
@@ -18,7 +18,7 @@ fn key_compare(range: KeyRange) -> Compare {
     compare(range, CompareTarget::Version(0), CompareOperator::Equal)
 }
 
-/// Every place where a single key can be named.
+/// Validates `key` in every position where a request can name a single key.
 fn uses_of(key: Vec<u8>) -> Vec<Result<(), OperationError>> {
     let single = || KeyRange::single(key.clone());
     let in_txn = |operation| validate_txn(&all_of(vec![operation]));
@@ -54,7 +54,7 @@ fn a_key_is_neither_empty_nor_too_long_wherever_it_is_named() {
 }
 
 #[test]
-fn a_range_can_be_read_on_after_the_longest_key() {
+fn a_range_can_continue_after_the_longest_key() {
     let rest = KeyRange::all().after(&[b'k'; KEY_BYTES_MAX]);
     assert_eq!(validate_range(&RangeRequest::new(rest.clone())), Ok(()));
     for range in [rest.after(&rest.key), KeyRange::between("a", vec![b'k'; KEY_BYTES_MAX + 2])] {
@@ -136,7 +136,7 @@ fn a_request_has_at_most_one_and_a_half_mebibytes() {
 }
 
 #[test]
-fn what_the_door_refuses_apply_refuses_in_the_same_words() {
+fn apply_rejects_an_invalid_request_with_the_same_error_as_validation() {
     let mut store = MemoryView::new();
     for operation in [
         Operation::Put(put_request("", "")),

@@ -1,4 +1,4 @@
-//! What members publish of themselves.
+//! Registration of a member's name and addresses.
 
 use chainfire::types::{Operation, OperationError, OperationResponse, PeerAddress};
 
@@ -19,11 +19,11 @@ fn a_registration_publishes_the_members_addresses() {
     assert_eq!(accepted, Ok(OperationResponse::RegisterMember));
     let published = &store.members[&3];
     assert_eq!((&published.0.name[..], &published.1[..]), ("n3", "node.example:4601"));
-    assert_eq!(store.revision, 1, "membership is no change of the key space");
+    assert_eq!(store.revision, 1, "membership does not change the key space");
 }
 
 #[test]
-fn a_member_that_cannot_be_named_or_dialled_is_refused() {
+fn a_member_with_an_invalid_name_or_address_is_rejected() {
     let mut store = MemoryView::new();
     let long_name = "n".repeat(129);
     let long_host = format!("{}:1", "h".repeat(260));

@@ -1,9 +1,8 @@
-//! The semantics of the store, a fact a test; random histories against a model of them; and the
-//! bytes in which the log and the state hold it all.
+//! The state machine: its semantics, random histories against a model, and the golden bytes of
+//! commands and responses.
 
 mod access;
 mod bounded;
-mod broken_state;
 mod compaction;
 mod golden_cluster;
 mod golden_command;
@@ -17,6 +16,7 @@ mod puts_and_deletes;
 mod ranges;
 mod sessions;
 mod signatures;
+mod storage_errors;
 mod store_records;
 mod txns;
 
@@ -53,20 +53,20 @@ fn keys(response: &RangeResponse) -> Vec<&str> {
 fn put_response(response: StoredResponse) -> PutResponse {
     match response {
         Ok(OperationResponse::Put(response)) => response,
-        other => panic!("not the answer to a put: {other:?}"),
+        other => panic!("not the response to a put: {other:?}"),
     }
 }
 
 fn delete_response(response: StoredResponse) -> DeleteRangeResponse {
     match response {
         Ok(OperationResponse::DeleteRange(response)) => response,
-        other => panic!("not the answer to a delete: {other:?}"),
+        other => panic!("not the response to a delete: {other:?}"),
     }
 }
 
 fn txn_response(response: StoredResponse) -> TxnResponse {
     match response {
         Ok(OperationResponse::Txn(response)) => response,
-        other => panic!("not the answer to a transaction: {other:?}"),
+        other => panic!("not the response to a transaction: {other:?}"),
     }
 }

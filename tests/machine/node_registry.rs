@@ -1,4 +1,4 @@
-//! Node ids, joins and incarnations.
+//! Node IDs, joins and incarnations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ fn membership(ids: &[u64]) -> MembershipConfig {
 }
 
 #[test]
-fn a_join_asked_for_again_is_the_same_join() {
+fn a_repeated_join_request_gets_the_same_ticket() {
     let mut store = MemoryView::new();
     let first = start(&mut store, request(7), 3);
     assert_eq!(first, Ok(JoinTicket { join_id: 1, node_id: 4 }));
@@ -73,7 +73,7 @@ fn a_join_asked_for_again_is_the_same_join() {
 }
 
 #[test]
-fn an_id_is_never_given_twice() {
+fn a_node_id_is_never_assigned_twice() {
     let mut store = MemoryView::new();
     start(&mut store, request(1), 3).expect("accepted");
     advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Failed).expect("accepted");
@@ -85,16 +85,16 @@ fn an_id_is_never_given_twice() {
     assert_eq!(
         node_registry_after_membership(&grown, &membership(&[1, 2])),
         None,
-        "it never sinks"
+        "the highest ID never decreases"
     );
 }
 
 #[test]
-fn a_join_advances_only_from_the_phase_that_was_seen() {
+fn a_join_advances_only_from_the_expected_phase() {
     let mut store = MemoryView::new();
     start(&mut store, request(1), 1).expect("accepted");
     advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Adding).expect("accepted");
-    advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Adding).expect("said twice");
+    advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Adding).expect("a repeat is accepted");
     let late = advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Failed);
     assert!(matches!(late, Err(OperationError::JoinRefused { .. })), "{late:?}");
     assert_eq!(store.node_registry.joins[&1].progress.phase, JoinPhase::Adding);
@@ -133,7 +133,7 @@ fn two_nodes_cannot_join_under_one_name_or_from_one_address() {
 }
 
 #[test]
-fn a_node_that_was_announced_gets_its_id_when_it_asks() {
+fn an_expected_node_gets_its_reserved_id_when_it_joins() {
     let mut store = MemoryView::new();
     let expect = |store: &mut MemoryView, address: &str| {
         let (peer_addr, target) = (address.to_owned(), JoinTarget::Learner);
@@ -141,18 +141,18 @@ fn a_node_that_was_announced_gets_its_id_when_it_asks() {
     };
     let ticket = JoinTicket { join_id: 1, node_id: 4 };
     assert_eq!(expect(&mut store, "h:7"), Ok(ClusterOperationResponse::Ticket(ticket)));
-    assert!(expect(&mut store, "h:7").is_err(), "there is one already");
+    assert!(expect(&mut store, "h:7").is_err(), "the address is already expected");
     assert!(expect(&mut store, "nowhere").is_err());
     assert_eq!(start(&mut store, request(8), 3).expect("another").node_id, 5);
     assert_eq!(start(&mut store, request(7), 3), Ok(ticket));
-    assert_eq!(start(&mut store, request(7), 3), Ok(ticket), "asked again");
+    assert_eq!(start(&mut store, request(7), 3), Ok(ticket), "a retry");
     let join = &store.node_registry.joins[&1];
     assert_eq!(
         (join.progress.phase, join.request.target),
         (JoinPhase::Seeding, JoinTarget::Learner)
     );
     assert_eq!(store.node_registry.incarnations[&4], 7);
-    // Whoever never came leaves nothing behind.
+    // Cancelling a join whose node never connected leaves no record of the node.
     expect(&mut store, "h:9").expect("accepted");
     execute(&mut store, ClusterOperation::CancelJoin { join_id: 3 }).expect("accepted");
     assert_eq!(store.node_registry.joins[&3].progress.phase, JoinPhase::Cancelled);
@@ -160,7 +160,7 @@ fn a_node_that_was_announced_gets_its_id_when_it_asks() {
 }
 
 #[test]
-fn a_node_that_waits_goes_on_when_it_is_added() {
+fn a_waiting_join_continues_when_the_node_is_added() {
     let mut store = MemoryView::new();
     start(&mut store, JoinRequest { waits: true, ..request(1) }, 1).expect("accepted");
     advance(&mut store, 1, JoinPhase::Seeding, JoinPhase::Waiting).expect("accepted");
@@ -189,23 +189,23 @@ fn another_data_directory_under_a_known_id_is_refused() {
     assert!(gone.incarnations.is_empty() && gone.claims.is_empty());
 }
 
-/// Whatever two directories of one identity claim, one of them is taken.
+/// If two copies of a data directory both claim a node ID, only one is accepted.
 #[test]
-fn of_the_starts_of_one_directory_only_what_continues_the_last_is_taken() {
+fn a_claim_is_accepted_only_if_it_continues_the_previous_claim() {
     let mut store = MemoryView::new();
     execute(&mut store, claim(10, 1, &[])).expect("the first");
     execute(&mut store, claim(10, 2, &[1])).expect("the copy");
     let stale = |counter| Err(OperationError::StaleStart { node_id: 1, counter });
     assert_eq!(execute(&mut store, claim(10, 3, &[1])), stale(2), "the original");
-    assert_eq!(execute(&mut store, claim(10, 1, &[])), stale(2), "what ran before");
-    assert_eq!(execute(&mut store, claim(10, 4, &[])), stale(2), "one that knows of none");
-    assert_eq!(execute(&mut store, claim(10, 0, &[2])), stale(2), "no start at all");
-    execute(&mut store, claim(10, 5, &[1, 2])).expect("its claim before was taken after all");
+    assert_eq!(execute(&mut store, claim(10, 1, &[])), stale(2), "an earlier start");
+    assert_eq!(execute(&mut store, claim(10, 4, &[])), stale(2), "a claim without predecessors");
+    assert_eq!(execute(&mut store, claim(10, 0, &[2])), stale(2), "a zero nonce");
+    execute(&mut store, claim(10, 5, &[1, 2])).expect("it continues the accepted claim");
     assert_eq!(store.node_registry.claims[&1], Claim { counter: 3, nonce: 5 });
 }
 
 #[test]
-fn what_is_remembered_is_bounded() {
+fn finished_and_active_joins_are_bounded() {
     let mut store = MemoryView::new();
     for nonce in 1..=100 {
         start(&mut store, request(nonce), 1).expect("accepted");

@@ -1,4 +1,4 @@
-//! Revisions, puts, deletes and the events they make.
+//! Revisions, puts, deletes and their events.
 
 use bytes::Bytes;
 use chainfire::machine::events;
@@ -28,7 +28,7 @@ fn a_put_of_an_identical_value_makes_a_new_version() {
 }
 
 #[test]
-fn after_a_delete_a_key_starts_anew() {
+fn a_key_restarts_at_version_1_after_a_delete() {
     let mut store = store_of(&[("a", "1"), ("a", "2")]);
     store.execute(delete(KeyRange::single("a"))).unwrap();
     store.execute(put("a", "3")).unwrap();
@@ -61,14 +61,14 @@ fn a_delete_of_many_keys_is_one_revision() {
 }
 
 #[test]
-fn a_delete_answers_previous_pairs_only_when_asked() {
+fn a_delete_returns_previous_pairs_only_on_request() {
     let mut store = store_of(&[("a", "1")]);
     let response = delete_response(store.execute(delete(KeyRange::all())));
     assert_eq!((response.deleted, response.prev_kvs), (1, vec![]));
 }
 
 #[test]
-fn a_put_answers_the_previous_pair_when_asked() {
+fn a_put_returns_the_previous_pair_on_request() {
     let mut store = MemoryView::new();
     let request = |value| PutRequest { prev_kv: true, ..put_request("a", value) };
     let first = put_response(store.execute(Operation::Put(request("1"))));
@@ -96,7 +96,7 @@ fn a_put_that_ignores_the_value_keeps_it() {
 }
 
 #[test]
-fn what_a_put_ignores_must_exist() {
+fn ignore_value_and_ignore_lease_need_an_existing_key() {
     let mut store = MemoryView::new();
     let ignoring = [
         PutRequest { ignore_value: true, ..put_request("a", "") },
@@ -115,7 +115,7 @@ fn what_a_put_ignores_must_exist() {
 }
 
 #[test]
-fn what_a_put_ignores_must_not_be_given() {
+fn a_put_must_not_set_a_field_that_it_ignores() {
     let mut store = store_of(&[("a", "1")]);
     for request in [
         PutRequest { ignore_value: true, ..put_request("a", "2") },

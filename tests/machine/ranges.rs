@@ -1,4 +1,4 @@
-//! Reading: bounds, options, history, and the size of an answer.
+//! Range reads: bounds, options, history and response size.
 
 use bytes::Bytes;
 use chainfire::machine::{Change, RangeSize, Visits, range_size_within};
@@ -34,7 +34,7 @@ fn a_range_reads_one_key_an_interval_a_prefix_or_all_from_a_key_on() {
 }
 
 #[test]
-fn a_limit_cuts_and_says_so_and_count_ignores_it() {
+fn a_limit_truncates_and_sets_more_but_does_not_affect_count() {
     let store = store_of(&[("a", ""), ("b", ""), ("c", "")]);
     for (limit, expected, more) in
         [(1, &["a"][..], true), (2, &["a", "b"], true), (3, &["a", "b", "c"], false)]
@@ -64,9 +64,13 @@ fn filters_bound_revisions_on_both_sides_and_count_ignores_them() {
     }
     let limited = RangeRequest { min_create_revision: 3, limit: 1, ..all.clone() };
     let response = read(&store, &limited).unwrap();
-    assert_eq!((keys(&response), response.more), (vec!["b"], true), "the filter goes first");
+    assert_eq!(
+        (keys(&response), response.more),
+        (vec!["b"], true),
+        "the filter applies before the limit"
+    );
     let last = RangeRequest { max_create_revision: 2, limit: 1, ..all };
-    assert!(!read(&store, &last).unwrap().more, "what the filter drops is not more");
+    assert!(!read(&store, &last).unwrap().more, "filtered keys do not set `more`");
 }
 
 #[test]
@@ -100,7 +104,7 @@ fn keys_only_leaves_out_the_value_and_nothing_else() {
     let mod_revision = Revision::new(2, 0);
     let meta = VersionMeta { create_revision: 2, mod_revision, version: 1, lease: 9 };
     let written = Change::Put { key: "a".into(), meta, value: "value".into() };
-    store.change_all(&[Change::SetRevision(2), written]);
+    store.apply_changes(&[Change::SetRevision(2), written]);
     for sort in [None, sorted(KeyRange::all(), SortTarget::Value, SortOrder::Descending).sort] {
         let whole = RangeRequest { sort, ..RangeRequest::new(KeyRange::all()) };
         let mut expected = read(&store, &whole).unwrap();
@@ -111,7 +115,7 @@ fn keys_only_leaves_out_the_value_and_nothing_else() {
 }
 
 #[test]
-fn count_only_answers_the_count_alone() {
+fn count_only_returns_only_the_count() {
     let store = store_of(&[("a", ""), ("b", ""), ("c", "")]);
     let request = RangeRequest {
         count_only: true,
@@ -135,7 +139,7 @@ fn a_skipped_count_is_0_and_changes_nothing_else() {
 }
 
 #[test]
-fn history_is_read_as_it_was_with_the_current_revision_in_the_answer() {
+fn a_historical_read_returns_old_pairs_with_the_current_revision() {
     let mut store = store_of(&[("a", "1"), ("b", "1"), ("a", "2")]);
     store.execute(delete(KeyRange::single("b"))).unwrap();
     let expected: [(u64, &[(&str, &str)]); 5] = [
@@ -167,7 +171,7 @@ fn a_future_revision_is_refused() {
 }
 
 #[test]
-fn below_the_compacted_revision_is_refused_and_the_revision_itself_is_readable() {
+fn reads_fail_below_the_compacted_revision_and_succeed_at_it() {
     let mut store = store_of(&[("a", "1"), ("a", "2"), ("a", "3")]);
     store.execute(compact(3)).unwrap();
     let refused = read(&store, &at_revision(KeyRange::all(), 2));
@@ -187,7 +191,7 @@ fn store_of_large(count: usize, value_bytes: usize) -> MemoryView {
 }
 
 #[test]
-fn an_answer_ends_where_the_next_pair_would_exceed_its_bytes() {
+fn a_response_ends_before_the_pair_that_would_exceed_its_byte_limit() {
     let pair_bytes = ANSWER_BYTES_MAX / 4;
     let store = store_of_large(5, pair_bytes - PAIR_OVERHEAD_BYTES - "key00000".len());
     let response = read_all(&store);
@@ -224,7 +228,7 @@ fn pages_at_one_revision_are_the_whole_range() {
 }
 
 #[test]
-fn keys_only_and_count_only_do_not_pay_for_values() {
+fn keys_only_reads_do_not_count_values_towards_the_byte_limit() {
     let store = store_of_large(9, 600_000);
     let keys_only = RangeRequest { keys_only: true, ..RangeRequest::new(KeyRange::all()) };
     let response = read(&store, &keys_only).unwrap();
@@ -235,7 +239,7 @@ fn keys_only_and_count_only_do_not_pay_for_values() {
 }
 
 #[test]
-fn another_order_is_whole_or_refused() {
+fn a_range_in_another_order_is_complete_or_rejected() {
     let store = store_of_large(9, 600_000);
     let too_large = Err(OperationError::ResponseTooLarge { max: ANSWER_BYTES_MAX as u64 });
     for (target, order) in [
@@ -254,7 +258,7 @@ fn another_order_is_whole_or_refused() {
 }
 
 #[test]
-fn the_last_keys_of_a_range_larger_than_an_answer_are_found() {
+fn a_descending_read_finds_the_last_keys_of_a_range_larger_than_a_response() {
     const { assert!(3_000 * 1_000 > ANSWER_BYTES_MAX) };
     let mut store = MemoryView::new();
     for index in 0..3_000 {

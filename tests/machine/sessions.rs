@@ -1,4 +1,4 @@
-//! A retry applies once; sessions expire by replicated time.
+//! Sessions: a retried write is applied once, and sessions expire by replicated time.
 
 use chainfire::machine::{ApplyLimits, Change, ResponseBytes, SessionLimits, apply, due_ms};
 use chainfire::types::limits::{
@@ -19,7 +19,7 @@ fn expired_at(now_ms: u64) -> Result<OperationResponse, OperationError> {
 }
 
 #[test]
-fn a_retry_gets_the_first_answer_and_changes_nothing() {
+fn a_retry_gets_the_first_response_and_changes_nothing() {
     let mut store = MemoryView::new();
     let write = command(1, 1, 1, 10, put("a", "1"));
     let first = store.apply(&write);
@@ -34,7 +34,7 @@ fn a_retry_gets_the_first_answer_and_changes_nothing() {
 }
 
 #[test]
-fn a_refusal_is_recorded_and_answered_again() {
+fn an_error_is_stored_and_returned_to_a_retry() {
     let mut store = MemoryView::new();
     let write = command(1, 1, 1, 0, Operation::Put(put_request("", "")));
     let refused = store.apply(&write).response;
@@ -56,7 +56,7 @@ fn writes_of_one_client_may_arrive_in_any_order() {
 }
 
 #[test]
-fn answers_below_the_lowest_unanswered_are_forgotten_and_their_retries_unknown() {
+fn responses_below_the_lowest_unanswered_sequence_are_dropped_and_retries_rejected() {
     let mut store = MemoryView::new();
     for sequence in 1..=3 {
         store.apply(&command(1, sequence, 1, 0, put("a", "1"))).response.unwrap();
@@ -72,7 +72,7 @@ fn answers_below_the_lowest_unanswered_are_forgotten_and_their_retries_unknown()
 }
 
 #[test]
-fn an_overtaken_write_does_not_bring_the_lowest_unanswered_back() {
+fn a_reordered_write_does_not_decrease_the_lowest_unanswered_sequence() {
     let mut store = MemoryView::new();
     store.apply(&command(1, 1, 1, 0, put("a", "1"))).response.unwrap();
     store.apply(&command(1, 5, 4, 0, put("a", "1"))).response.unwrap();
@@ -81,7 +81,7 @@ fn an_overtaken_write_does_not_bring_the_lowest_unanswered_back() {
 }
 
 #[test]
-fn a_write_that_its_own_client_calls_answered_is_not_applied() {
+fn a_write_below_its_own_lowest_unanswered_sequence_is_not_applied() {
     let mut store = MemoryView::new();
     for (sequence, lowest_unanswered) in [(0, 0), (0, 1)] {
         let write = command(1, sequence, lowest_unanswered, 0, put("a", "1"));
@@ -101,14 +101,14 @@ fn a_session_begins_with_whichever_write_comes_first() {
 }
 
 #[test]
-fn a_session_expires_when_it_was_silent_for_longer_than_its_time() {
+fn a_session_expires_when_it_is_idle_for_longer_than_its_ttl() {
     let mut store = MemoryView::new();
     store.apply(&command(1, 1, 1, 1_000, put("a", "1"))).response.unwrap();
     store.apply(&command(1, 2, 2, 2_000, put("a", "2"))).response.unwrap();
 
     let due = due_ms(2_000, 0) + SESSION_TTL_MS;
     store.apply(&command(2, 1, 1, due, put("b", "1"))).response.unwrap();
-    assert!(store.sessions.contains_key(&ClientId(1)), "not longer than its time");
+    assert!(store.sessions.contains_key(&ClientId(1)), "the TTL is not exceeded yet");
     store.apply(&command(2, 2, 1, due + 1, put("b", "1"))).response.unwrap();
     assert!(!store.sessions.contains_key(&ClientId(1)));
 
@@ -121,7 +121,7 @@ fn a_session_expires_when_it_was_silent_for_longer_than_its_time() {
 }
 
 #[test]
-fn an_overdue_session_that_comes_back_before_it_is_swept_goes_on() {
+fn an_overdue_session_continues_if_it_is_used_before_its_removal() {
     let mut store = MemoryView::new();
     let write = command(1, 1, 1, 0, put("a", "1"));
     let first = store.apply(&write).response;
@@ -133,7 +133,7 @@ fn an_overdue_session_that_comes_back_before_it_is_swept_goes_on() {
 }
 
 #[test]
-fn a_command_of_the_cluster_expires_sessions_and_has_none() {
+fn a_command_without_a_request_id_expires_sessions_and_creates_none() {
     let mut store = MemoryView::new();
     store.apply(&command(1, 1, 1, 0, put("a", "1"))).response.unwrap();
     let late = due_ms(0, 0) + SESSION_TTL_MS + 1;
@@ -145,14 +145,14 @@ fn a_command_of_the_cluster_expires_sessions_and_has_none() {
 }
 
 #[test]
-fn a_command_expires_a_bounded_number_of_sessions_the_longest_silent_first() {
+fn a_command_expires_a_bounded_number_of_sessions_oldest_first() {
     let mut store = MemoryView::new();
     let count = SESSIONS_EXPIRED_PER_COMMAND_MAX as u64 + 3;
     for client in 1..=count {
         store.apply(&command(client.into(), 1, 1, client, put("a", "1"))).response.unwrap();
     }
     let late = 10 * SESSION_TTL_MS;
-    // The longest silent client is the one that writes: its own session stays.
+    // The client that has been idle longest is the one that writes, so its session is kept.
     store.apply(&command(1, 2, 1, late, put("a", "1"))).response.unwrap();
     let left: Vec<_> = store.sessions.keys().map(|client| client.0).collect();
     assert_eq!(left, [1, u128::from(count) - 1, u128::from(count)]);
@@ -172,14 +172,14 @@ fn a_client_has_a_bounded_number_of_unanswered_writes() {
     let refused = store.apply(&command(1, max + 1, 1, 0, put("a", "1")));
     assert_eq!(refused.response, Err(OperationError::TooManyInFlight { max }));
     assert_eq!((refused.changes, &store), (vec![], &before), "not recorded");
-    assert!(store.apply(&command(1, 9, 1, 0, nothing())).response.is_ok(), "a retry is");
+    assert!(store.apply(&command(1, 9, 1, 0, nothing())).response.is_ok(), "a retry succeeds");
 
-    let with_room = store.apply(&command(1, max + 1, 2, 0, put("a", "1")));
-    assert!(with_room.response.is_ok());
+    let with_space = store.apply(&command(1, max + 1, 2, 0, put("a", "1")));
+    assert!(with_space.response.is_ok());
     assert_eq!(store.sessions[&ClientId(1)].responses.len(), SESSION_ANSWERS_MAX);
 }
 
-/// Limits that a test reaches.
+/// Returns session limits that are low enough for a test to reach.
 fn lowered(sessions: usize, sessions_per_user: usize) -> ApplyLimits {
     let sessions = SessionLimits { sessions, sessions_per_user, ..SessionLimits::REPLICATED };
     ApplyLimits { sessions, ..ApplyLimits::default() }
@@ -196,11 +196,11 @@ fn begun(begun_ms: u64, mut command: Command) -> Command {
     command
 }
 
-const CROWDED: OperationError =
+const TOO_MANY_SESSIONS: OperationError =
     OperationError::TooManySessions { max: 3, retry_after_ms: SESSION_RETRY_AFTER_MS };
 
 #[test]
-fn a_flood_of_clients_costs_nobody_the_answer_to_a_retry() {
+fn a_flood_of_clients_evicts_no_stored_response() {
     let limits = lowered(6, 3);
     let mut store = MemoryView::new();
     let write = by("ann", command(1, 1, 1, 10, put("a", "1")));
@@ -210,19 +210,22 @@ fn a_flood_of_clients_costs_nobody_the_answer_to_a_retry() {
         let response = store.apply_within(&flood, &limits).response;
         assert_eq!(response.is_ok(), client < 5, "{client}: {response:?}");
         if client >= 5 {
-            assert_eq!(response, Err(CROWDED));
+            assert_eq!(response, Err(TOO_MANY_SESSIONS));
         }
     }
     let revision = store.revision;
     assert_eq!(store.apply_within(&write, &limits).response, first);
     assert_eq!(store.revision, revision);
     let other = by("bob", command(200, 1, 1, 20, put("c", "1")));
-    assert!(store.apply_within(&other, &limits).response.is_ok(), "other users have room");
+    assert!(
+        store.apply_within(&other, &limits).response.is_ok(),
+        "other users are below their quota"
+    );
 }
 
-/// With the limits that every member has: what a flood of 65,537 clients did to a retry.
+/// Floods the store with 65,537 clients under the default limits.
 #[test]
-fn a_retry_is_answered_after_as_many_other_clients_as_there_is_room_for() {
+fn a_retry_gets_its_response_when_the_session_table_is_full() {
     let mut store = MemoryView::new();
     let nothing = || delete(KeyRange::single("none"));
     let write = by("ann", command(1, 1, 1, 10, put("a", "1")));
@@ -234,13 +237,13 @@ fn a_retry_is_answered_after_as_many_other_clients_as_there_is_room_for() {
         refused += usize::from(store.apply(&flood).response.is_err());
     }
     assert_eq!(store.sessions.len(), SESSIONS_MAX);
-    assert_eq!(refused, 2, "one more than there is room for, beside ann's");
+    assert_eq!(refused, 2, "the flood and ann exceed the limit by two");
     assert_eq!(store.apply(&write).response, first);
     assert_eq!(read_all(&store).revision, 2, "applied once");
 }
 
 #[test]
-fn an_overdue_session_makes_room_and_its_late_retry_is_told_that_nobody_knows() {
+fn an_overdue_session_is_evicted_and_its_late_retry_gets_session_expired() {
     let limits = lowered(9, 1);
     let mut store = MemoryView::new();
     let write = command(1, 1, 1, 10, put("a", "1"));
@@ -254,29 +257,29 @@ fn an_overdue_session_makes_room_and_its_late_retry_is_told_that_nobody_knows() 
     let applied = store.apply_within(&newcomer, &limits);
     applied.response.unwrap();
     assert!(applied.changes.contains(&Change::ExpireSession(ClientId(1))));
-    assert_eq!(store.forgotten.sessions_before_ms, 11, "what began until its last activity");
+    assert_eq!(store.forgotten.sessions_before_ms, 11, "just after its last activity");
 
     assert_eq!(store.apply_within(&write, &limits).response, expired_at(now_ms));
     let late = begun(10, command(3, 1, 1, now_ms, put("c", "1")));
-    assert_eq!(store.apply(&late).response, expired_at(now_ms), "it might have been one of them");
+    assert_eq!(store.apply(&late).response, expired_at(now_ms), "it could be the evicted session");
     let later = begun(11, command(3, 1, 1, now_ms, put("c", "1")));
     assert!(store.apply(&later).response.is_ok());
 }
 
 #[test]
-fn a_client_that_says_it_begins_in_the_future_is_not_believed() {
+fn a_session_that_begins_in_the_future_is_rejected() {
     let mut store = MemoryView::new();
     store.apply(&command(1, 1, 1, 100, put("a", "1"))).response.unwrap();
-    let liar = begun(101, command(2, 1, 1, 100, put("a", "2")));
-    assert_eq!(store.apply(&liar).response, expired_at(100));
-    // The state's time counts where the command's is behind.
+    let from_future = begun(101, command(2, 1, 1, 100, put("a", "2")));
+    assert_eq!(store.apply(&from_future).response, expired_at(100));
+    // The state's time is used if the command's time is earlier.
     let behind = begun(100, command(2, 1, 1, 40, put("a", "2")));
     assert!(store.apply(&behind).response.is_ok());
     assert_eq!(store.sessions[&ClientId(2)].last_active_ms, 100);
 }
 
 #[test]
-fn an_id_is_not_given_the_answer_to_another_operation_or_user() {
+fn a_request_id_reused_for_another_operation_or_user_is_rejected() {
     let mut store = MemoryView::new();
     let write = command(1, 1, 1, 0, put("a", "1"));
     store.apply(&write).response.unwrap();
@@ -296,7 +299,7 @@ fn an_id_is_not_given_the_answer_to_another_operation_or_user() {
 }
 
 #[test]
-fn the_sessions_of_a_user_end_with_the_user() {
+fn removing_a_user_expires_its_sessions() {
     let mut store = MemoryView::new();
     let access = |operation| Operation::Access(operation);
     let ann = || "ann".to_owned();
@@ -311,11 +314,15 @@ fn the_sessions_of_a_user_end_with_the_user() {
     let left: Vec<_> = store.sessions.keys().map(|client| client.0).collect();
     assert_eq!(left, [2, 9]);
     store.apply(&root(2, access(AccessOperation::AddUser { name: ann() }))).response.unwrap();
-    assert_eq!(store.apply(&write).response, expired_at(60), "not the old answer, nor a new one");
+    assert_eq!(
+        store.apply(&write).response,
+        expired_at(60),
+        "the retry is neither replayed nor executed"
+    );
 }
 
 #[test]
-fn of_an_answer_that_does_not_fit_the_revision_is_kept() {
+fn only_the_revision_is_stored_of_a_response_that_does_not_fit() {
     let max = ResponseBytes { session: 400, user: 700, store: 900 };
     let sessions = SessionLimits { response_bytes: max, ..SessionLimits::REPLICATED };
     let limits = ApplyLimits { sessions, ..ApplyLimits::default() };
@@ -333,17 +340,17 @@ fn of_an_answer_that_does_not_fit_the_revision_is_kept() {
     let retry = store.apply_within(&write, &limits).response;
     assert_eq!(retry, Err(OperationError::ResponseNotKept { revision: 3 }));
 
-    // Small answers go on to be kept until not even a revision would fit.
+    // Small responses are still stored until not even a revision fits.
     let small = |sequence, lowest| command(1, sequence, lowest, 0, put("a", "2"));
     assert!(store.apply_within(&small(2, 1), &limits).response.is_ok());
     let full = store.apply_within(&small(3, 1), &limits).response;
     assert_eq!(full, Err(OperationError::TooManyResponsesKept { max_bytes: max.user }));
-    let with_room = store.apply_within(&small(3, 3), &limits).response;
-    assert!(with_room.is_ok(), "{with_room:?}");
+    let with_space = store.apply_within(&small(3, 3), &limits).response;
+    assert!(with_space.is_ok(), "{with_space:?}");
 }
 
 #[test]
-fn overdue_sessions_make_room_for_outcomes_of_others() {
+fn overdue_sessions_are_evicted_to_store_new_responses() {
     let max = ResponseBytes { session: 400, user: 700, store: 900 };
     let sessions = SessionLimits { response_bytes: max, ..SessionLimits::REPLICATED };
     let limits = ApplyLimits { sessions, ..ApplyLimits::default() };
@@ -358,7 +365,7 @@ fn overdue_sessions_make_room_for_outcomes_of_others() {
     let clients = clients.count() as u128;
     assert!(clients > 1);
     let now_ms = due_ms(0, 0) + 1;
-    // One that is known, and a new one: neither costs more sessions than it needs, nor its own.
+    // Neither a known client nor a new one evicts more sessions than it needs, or its own.
     let known = store.apply_within(&command(1, 2, 1, now_ms, nothing()), &limits);
     assert!(known.response.is_ok(), "{:?}", known.response);
     assert!(store.sessions.contains_key(&ClientId(1)));

@@ -1,4 +1,5 @@
-//! A signed request that stands alone applies once, however often and late it comes.
+//! A write that is identified by its signature is applied once, however often and however late it
+//! is replayed.
 
 use chainfire::machine::{ApplyLimits, Change, SignatureLimits};
 use chainfire::types::limits::SIGNATURE_GRACE_MS;
@@ -13,7 +14,7 @@ use crate::support::requests::{delete, put, put_request};
 
 const WINDOW_MS: u64 = 900_000;
 
-/// A request of `user` with a signature of its own.
+/// Returns a request by `user` whose signature is derived from `number`.
 fn signed(
     user: &str,
     number: u8,
@@ -37,7 +38,7 @@ fn limits(signatures: usize, per_user: usize, kept_freely: usize) -> ApplyLimits
 }
 
 #[test]
-fn the_same_request_is_answered_as_it_was_the_first_time() {
+fn a_replay_gets_the_first_response() {
     let mut store = MemoryView::new();
     let write = signed("ann", 1, 100, 0, put("a", "1"));
     let first = store.apply(&write).response;
@@ -55,7 +56,7 @@ fn the_same_request_is_answered_as_it_was_the_first_time() {
 }
 
 #[test]
-fn one_of_the_same_date_is_another_request() {
+fn another_signature_with_the_same_date_is_another_request() {
     let mut store = MemoryView::new();
     for number in 1..=3 {
         let write = signed("ann", number, 100, 0, put("a", "1"));
@@ -64,7 +65,7 @@ fn one_of_the_same_date_is_another_request() {
 }
 
 #[test]
-fn what_was_forgotten_raises_the_date_up_to_which_requests_are_refused() {
+fn evicting_a_signature_rejects_all_requests_up_to_its_date() {
     let limits = limits(100, 100, 2);
     let mut store = MemoryView::new();
     let write = |number, dated, now_ms| signed("ann", number, dated, now_ms, put("a", "1"));
@@ -72,7 +73,7 @@ fn what_was_forgotten_raises_the_date_up_to_which_requests_are_refused() {
     store.apply_within(&second, &limits).response.unwrap();
     store.apply_within(&first, &limits).response.unwrap();
     let kept_for = WINDOW_MS + SIGNATURE_GRACE_MS;
-    // Not yet, though there are more than are kept freely.
+    // Nothing is evicted within the window, although the table exceeds `kept_freely`.
     store.apply_within(&write(3, 200, kept_for), &limits).response.unwrap();
     assert_eq!(store.signatures.len(), 3);
     let applied = store.apply_within(&write(4, 300, kept_for + 1), &limits);
@@ -87,13 +88,16 @@ fn what_was_forgotten_raises_the_date_up_to_which_requests_are_refused() {
         assert_eq!(refused, Err(expired));
     }
     let unsent = store.apply_within(&write(9, 101, kept_for + 1), &limits).response;
-    assert!(matches!(unsent, Err(OperationError::RequestExpired { .. })), "it may have been one");
+    assert!(
+        matches!(unsent, Err(OperationError::RequestExpired { .. })),
+        "it could be an evicted request"
+    );
     assert_eq!(store.revision, revision);
     assert!(store.apply_within(&write(9, 102, kept_for + 1), &limits).response.is_ok());
 }
 
 #[test]
-fn one_that_is_dated_ahead_is_forgotten_after_those_before_it() {
+fn a_future_dated_signature_is_evicted_after_earlier_ones() {
     let limits = limits(100, 100, 0);
     let mut store = MemoryView::new();
     let hour_ahead = signed("ann", 1, 3_700, 0, put("a", "1"));
@@ -112,7 +116,7 @@ fn one_that_is_dated_ahead_is_forgotten_after_those_before_it() {
 }
 
 #[test]
-fn a_user_has_a_quota_and_all_together_a_limit() {
+fn signatures_are_limited_per_user_and_in_total() {
     let limits = limits(5, 3, 1);
     let mut store = MemoryView::new();
     let mut write = |user: &str, number| {
@@ -126,12 +130,15 @@ fn a_user_has_a_quota_and_all_together_a_limit() {
     write("ann", 5).unwrap();
     write("bob", 6).unwrap();
     assert_eq!(write("cyd", 7), full(5));
-    assert!(matches!(write("ann", 5), Ok(OperationResponse::Again(_))), "a retry has its place");
+    assert!(
+        matches!(write("ann", 5), Ok(OperationResponse::Again(_))),
+        "a replay needs no new entry"
+    );
     assert_eq!(store.signatures.len(), 5);
 }
 
 #[test]
-fn a_full_table_whose_windows_have_passed_makes_room() {
+fn a_full_table_evicts_signatures_whose_windows_have_passed() {
     let limits = limits(2, 2, 0);
     let mut store = MemoryView::new();
     let late = WINDOW_MS + SIGNATURE_GRACE_MS + 1;
@@ -144,7 +151,7 @@ fn a_full_table_whose_windows_have_passed_makes_room() {
 }
 
 #[test]
-fn a_request_that_is_denied_leaves_nothing() {
+fn a_denied_request_stores_nothing() {
     let mut store = MemoryView::new();
     let denied = signed("nobody", 1, 100, 0, put("a", "1"));
     let denied = Command { auth_revision: 7, ..denied };
@@ -154,7 +161,7 @@ fn a_request_that_is_denied_leaves_nothing() {
 }
 
 #[test]
-fn of_an_answer_that_is_long_the_revision_is_kept() {
+fn only_the_revision_is_stored_of_a_long_response() {
     let mut store = MemoryView::new();
     let long = "x".repeat(1_000);
     store.apply(&signed("ann", 1, 100, 0, Operation::Put(put_request("a", long))));
@@ -168,7 +175,7 @@ fn of_an_answer_that_is_long_the_revision_is_kept() {
 }
 
 #[test]
-fn a_delete_that_was_staged_is_answered_with_its_count_when_it_is_done() {
+fn a_replay_of_a_finished_staged_delete_gets_its_count() {
     let limits =
         ApplyLimits { delete_keys_at_once_max: 1, delete_step_keys: 2, ..ApplyLimits::default() };
     let mut store = MemoryView::new();

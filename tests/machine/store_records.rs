@@ -32,11 +32,11 @@ fn of_cluster(operation: LogOperation) -> LogCommand {
     LogCommand { request_id: None, principal, auth_revision: 0, leader_time_ms: 0, operation }
 }
 
-/// Applies a command as the log has it in `format`.
+/// Applies a command after encoding and decoding it in `format`.
 fn apply_command(store: &mut MemoryView, format: u8, command: LogCommand) -> Applied {
     let (command, format) = LogCommand::decode(&command.encode_in(format)).unwrap();
     let Ok(applied) = apply_logged(format, store, &command, &ApplyLimits::default());
-    store.change_all(&applied.changes);
+    store.apply_changes(&applied.changes);
     applied
 }
 
@@ -143,5 +143,5 @@ fn alarms_and_urls_are_bounded() {
     assert!(accepts(EtcdChange::Activate(Alarm::Corrupt, 1)));
     assert!(!accepts(EtcdChange::SetPeerUrls(9, vec![String::new(); URLS_BYTES_MAX + 1])));
     assert!(accepts(EtcdChange::SetPeerUrls(9, vec!["http://h:1".into()])));
-    assert!(store.node_registry().etcd.urls.is_empty(), "node 9 is no member");
+    assert!(store.node_registry().etcd.urls.is_empty(), "node 9 is not a member");
 }

@@ -1,4 +1,4 @@
-//! Transactions: compares, branches, what ranges inside see, duplicate keys.
+//! Transactions: compares, branches, visibility of writes to ranges, and duplicate keys.
 
 use chainfire::machine::{Change, read_txn};
 use chainfire::types::limits::TXN_ANSWER_BYTES_MAX;
@@ -29,7 +29,7 @@ fn holds(store: &MemoryView, compares: Vec<Compare>) -> bool {
 fn range_response(response: &TxnOperationResponse) -> &RangeResponse {
     match response {
         TxnOperationResponse::Range(response) => response,
-        other => panic!("not the answer to a range: {other:?}"),
+        other => panic!("not the response to a range: {other:?}"),
     }
 }
 
@@ -96,14 +96,14 @@ fn one_compare_that_fails_takes_the_other_branch() {
     let store = store_of(&[("a", "1")]);
     let yes = compare(KeyRange::single("a"), CompareTarget::Version(1), Equal);
     let no = compare(KeyRange::single("a"), CompareTarget::Version(2), Equal);
-    assert!(holds(&store, vec![]), "no compare holds");
+    assert!(holds(&store, vec![]), "an empty list of compares holds");
     assert!(holds(&store, vec![yes.clone(), yes.clone()]));
     assert!(!holds(&store, vec![yes.clone(), no.clone()]));
     assert!(!holds(&store, vec![no, yes]));
 }
 
 #[test]
-fn a_transaction_is_one_revision_with_an_answer_for_each_operation() {
+fn a_transaction_is_one_revision_with_a_response_for_each_operation() {
     let mut store = store_of(&[("a", "1")]);
     let operations = vec![
         txn_put("b", "2"),
@@ -332,7 +332,7 @@ fn writes_of_one_transaction_are_counted_by_sub_revisions() {
 }
 
 #[test]
-fn a_read_transaction_reads_and_nothing_else() {
+fn a_read_transaction_rejects_writes() {
     let store = store_of(&[("a", "1")]);
     let Ok(response) = read_txn(&store, &all_of(vec![txn_range(KeyRange::all())]));
     assert_eq!(keys(range_response(&response.unwrap().responses[0])), ["a"]);
@@ -344,7 +344,7 @@ fn a_read_transaction_reads_and_nothing_else() {
 }
 
 #[test]
-fn what_a_transaction_answers_is_bounded_as_a_whole() {
+fn the_response_limit_applies_to_the_whole_transaction() {
     let mut store = MemoryView::new();
     for key in ["a", "b", "c", "d"] {
         store.execute(Operation::Put(put_request(key, vec![b'v'; 600_000]))).unwrap();
@@ -358,7 +358,7 @@ fn what_a_transaction_answers_is_bounded_as_a_whole() {
     let over = all_of(vec![txn_put("e", "1"), one("a"), one("b"), nested]);
     assert_eq!(store.execute(Operation::Txn(over)), Err(too_large.clone()));
     let Ok(whole) = read_txn(&store, &all_of(vec![txn_range(KeyRange::all())]));
-    assert_eq!(whole, Err(too_large.clone()), "not cut, as a plain range would be");
+    assert_eq!(whole, Err(too_large.clone()), "a range in a transaction is not truncated");
     let limited = RangeRequest { limit: 3, ..RangeRequest::new(KeyRange::all()) };
     let Ok(limited) = read_txn(&store, &all_of(vec![TxnOperation::Range(limited)]));
     assert!(range_response(&limited.unwrap().responses[0]).more);

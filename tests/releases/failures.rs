@@ -1,4 +1,4 @@
-//! A migration that is killed, runs out of space or meets damage.
+//! A migration that is killed, runs out of space or finds corruption.
 
 use std::process::Command;
 
@@ -73,16 +73,16 @@ fn damage_is_reported_and_changes_nothing() {
         ("a/state/1/data.mdb", "access"),
     ] {
         println!("damaging {text} in {file}");
-        let whole = site.read(file);
-        let mut damaged = whole.clone();
-        let windows = whole.windows(text.len()).enumerate();
+        let intact = site.read(file);
+        let mut damaged = intact.clone();
+        let windows = intact.windows(text.len()).enumerate();
         windows.filter(|(_, it)| *it == text.as_bytes()).for_each(|(at, _)| damaged[at + 2] ^= 1);
-        assert!(damaged != whole);
-        for contents in [&damaged, &whole[..9_000]] {
+        assert!(damaged != intact);
+        for contents in [&damaged, &intact[..9_000]] {
             site.write(file, contents);
             assert_fails_unchanged(&mut site, &mut Command::new(PROGRAM), "keep this directory");
         }
-        site.write(file, whole);
+        site.write(file, intact);
     }
     site.start("a");
     assert_contents(&site, 'a');

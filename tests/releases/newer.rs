@@ -1,4 +1,4 @@
-//! Each file of a newer format is refused by name, and nothing is changed.
+//! A file in a newer format is rejected with an error that names it, and nothing is changed.
 
 use std::fs;
 use std::process::Command;
@@ -114,7 +114,7 @@ fn a_newer_file_in_a_data_directory_is_refused() {
 }
 
 #[test]
-fn a_newer_entry_in_the_journal_is_not_taken_for_damage() {
+fn a_newer_entry_in_the_journal_is_not_reported_as_corruption() {
     let mut site = Site::unpack("9167f3d-killed");
     let mut journal = site.read("a/log/journal.0");
     let is_last = |block: &&mut [u8]| block.windows(12).any(|it| it == b"journal-only");

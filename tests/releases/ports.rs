@@ -1,7 +1,7 @@
 //! The ports of the fixtures.
 //!
-//! A node dials the addresses in its state, so a test cannot choose them. Tests take turns instead,
-//! also across processes: whoever listens on the first port owns the rest.
+//! A node dials the addresses in its state, so a test cannot choose them. Tests therefore take
+//! turns, also across processes. The test that listens on the first port owns all the others.
 
 use std::net::TcpListener;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -148,7 +148,7 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // A process that is still there shows its log itself.
+        // A running process prints its own log when it is dropped.
         for name in ('a'..='e').filter(|name| !self.nodes.contains_key(name)) {
             show_log_on_failure(&self.path(&format!("{name}.log")));
         }

@@ -1,4 +1,4 @@
-//! What openraft's suite does not ask of a log.
+//! Guarantees of the log that openraft's test suite does not cover.
 
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,21 +16,22 @@ use crate::storage_log::support::{
     read, start_append,
 };
 
-/// Stops the writer thread after its commits, until told to go on; lets it run freely once nobody
-/// receives the arrivals.
+/// Pauses the writer thread after each commit until the test resumes it. Once the receiver of the
+/// arrivals is dropped, the writer no longer pauses.
 struct Gate {
     commits: Mutex<Vec<usize>>,
     arrived: mpsc::Sender<()>,
-    go_on: Mutex<mpsc::Receiver<()>>,
+    resume: Mutex<mpsc::Receiver<()>>,
 }
 
 impl Gate {
-    /// The gate, where it tells that the writer arrived, and where it is told to let it go on.
+    /// Returns the gate, a receiver that signals each pause of the writer, and a sender that
+    /// resumes it.
     fn new() -> (Arc<Self>, mpsc::Receiver<()>, mpsc::Sender<()>) {
         let (arrived, arrivals) = mpsc::channel();
-        let (go_on, gone_on) = mpsc::channel();
+        let (resume, resumed) = mpsc::channel();
         let commits = Mutex::default();
-        (Arc::new(Self { commits, arrived, go_on: Mutex::new(gone_on) }), arrivals, go_on)
+        (Arc::new(Self { commits, arrived, resume: Mutex::new(resumed) }), arrivals, resume)
     }
 }
 
@@ -38,20 +39,20 @@ impl StorageHooks for Gate {
     fn log_committed(&self, entries: usize, _bytes: usize, _seconds: f64) {
         self.commits.lock().unwrap().push(entries);
         if self.arrived.send(()).is_ok() {
-            // Ends when the test is over, too.
-            let _ = self.go_on.lock().unwrap().recv();
+            // This also returns when the test drops the sender.
+            let _ = self.resume.lock().unwrap().recv();
         }
     }
 }
 
-/// Counts commits.
+/// Counts commits and checkpoints.
 #[derive(Default)]
-struct Steps {
+struct Counters {
     commits: AtomicUsize,
     checkpoints: AtomicUsize,
 }
 
-impl StorageHooks for Steps {
+impl StorageHooks for Counters {
     fn log_committed(&self, _entries: usize, _bytes: usize, _seconds: f64) {
         self.commits.fetch_add(1, Ordering::SeqCst);
     }
@@ -66,14 +67,14 @@ async fn purged_and_last(log: &LogStore) -> (Option<u64>, Option<u64>) {
     (state.last_purged_log_id.map(|id| id.index), state.last_log_id.map(|id| id.index))
 }
 
-/// Waits until `condition` holds of the log's figures.
+/// Waits until the log's statistics satisfy `condition`.
 async fn wait_for_stats(log: &LogStore, condition: impl Fn(chainfire::storage::LogStats) -> bool) {
     eventually("the log's statistics", async || condition(log.stats().unwrap())).await;
 }
 
-/// Every range around places where one more byte of the index begins to count.
+/// Reads every range around the indexes at which the encoding carries into another byte.
 #[tokio::test]
-async fn reads_answer_exactly_the_indexes_asked_for_across_byte_boundaries() {
+async fn reads_return_exactly_the_requested_indexes_across_byte_boundaries() {
     for boundary in [256u64, 65_536, 1 << 32] {
         for options in EVERY_KIND {
             let directory = tempfile::tempdir().unwrap();
@@ -94,7 +95,7 @@ async fn reads_answer_exactly_the_indexes_asked_for_across_byte_boundaries() {
 }
 
 #[tokio::test]
-async fn what_was_written_is_there_after_a_reopen() {
+async fn entries_and_the_vote_survive_a_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let vote = RaftVote::new_committed(3, 2);
     let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
@@ -117,18 +118,18 @@ async fn what_was_written_is_there_after_a_reopen() {
 }
 
 #[tokio::test]
-async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
+async fn a_busy_log_checkpoints_before_a_journal_segment_is_full() {
     let directory = tempfile::tempdir().unwrap();
     let options = LogOptions {
         journal_segment_bytes: 32 << 20,
         checkpoint_when_idle_for: Duration::from_secs(3600),
         ..DATABASE
     };
-    let steps = Arc::new(Steps::default());
-    let (log, _watch) = open_with_hooks(directory.path(), options, steps.clone()).unwrap();
+    let counters = Arc::new(Counters::default());
+    let (log, _watch) = open_with_hooks(directory.path(), options, counters.clone()).unwrap();
     let mut end = 0;
-    while steps.checkpoints.load(Ordering::SeqCst) < 3 {
-        assert!(end < 8_000, "the tables wait for a full segment");
+    while counters.checkpoints.load(Ordering::SeqCst) < 3 {
+        assert!(end < 8_000, "no checkpoint before the segment was full");
         append(&log, entries(1, end..end + 1)).await.unwrap();
         end += 1;
     }
@@ -140,15 +141,15 @@ async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
 #[tokio::test]
 async fn writes_with_pauses_between_them_share_checkpoints() {
     let directory = tempfile::tempdir().unwrap();
-    let steps = Arc::new(Steps::default());
+    let counters = Arc::new(Counters::default());
     let (began, idle) = (Instant::now(), DATABASE.checkpoint_when_idle_for);
-    let (log, _watch) = open_with_hooks(directory.path(), DATABASE, steps.clone()).unwrap();
+    let (log, _watch) = open_with_hooks(directory.path(), DATABASE, counters.clone()).unwrap();
     for index in 0..12 {
         append(&log, entries(1, [index])).await.unwrap();
         tokio::time::sleep(idle * 2).await;
     }
     wait_for_stats(&log, |stats| stats.disk_entries == 12).await;
-    let checkpoints = steps.checkpoints.load(Ordering::SeqCst) as u32;
+    let checkpoints = counters.checkpoints.load(Ordering::SeqCst) as u32;
     assert!(idle * 10 * checkpoints <= began.elapsed(), "{checkpoints} checkpoints");
 }
 
@@ -169,7 +170,7 @@ async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledg
         assert_eq!(changed.count(), blocks, "entry {}", entry.log_id.index);
     }
 
-    // The files of an open log are what a crash leaves.
+    // A copy of an open log's files is a crash image.
     drop(open(copy.path(), options).unwrap());
     for file in fs::read_dir(directory.path().join("log")).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), copy.path().join("log").join(file.file_name())).unwrap();
@@ -180,7 +181,7 @@ async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledg
 }
 
 #[tokio::test]
-async fn purging_an_empty_log_answers_the_purged_id_for_both_ends() {
+async fn purging_an_empty_log_makes_the_purged_id_the_last_id() {
     let directory = tempfile::tempdir().unwrap();
     let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
     log.purge(log_id(4, 1000)).await.unwrap();
@@ -193,7 +194,7 @@ async fn purging_an_empty_log_answers_the_purged_id_for_both_ends() {
 }
 
 #[tokio::test]
-async fn purging_beyond_the_end_leaves_no_trace_of_what_was_before() {
+async fn purging_beyond_the_end_removes_all_earlier_entries() {
     for options in EVERY_KIND {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, _watch) = open(directory.path(), options).unwrap();
@@ -214,28 +215,29 @@ async fn purging_beyond_the_end_leaves_no_trace_of_what_was_before() {
 #[tokio::test]
 async fn purged_entries_leave_the_disk_in_bounded_steps() {
     let directory = tempfile::tempdir().unwrap();
-    let steps = Arc::new(Steps::default());
-    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, steps.clone()).unwrap();
+    let counters = Arc::new(Counters::default());
+    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, counters.clone()).unwrap();
     append(&log, entries(1, 0..500)).await.unwrap();
     wait_for_stats(&log, |stats| stats.disk_entries == 500).await;
-    let before = steps.checkpoints.load(Ordering::SeqCst);
+    let before = counters.checkpoints.load(Ordering::SeqCst);
     log.purge(log_id(1, 399)).await.unwrap();
     wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
-    let commits = steps.checkpoints.load(Ordering::SeqCst) - before;
+    let commits = counters.checkpoints.load(Ordering::SeqCst) - before;
     assert!(commits >= 400 / DATABASE.purge_entries_per_commit as usize - 1, "{commits} commits");
 }
 
 #[tokio::test]
 async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
     let directory = tempfile::tempdir().unwrap();
-    let (gate, arrivals, go_on) = Gate::new();
+    let (gate, arrivals, resume) = Gate::new();
     let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, gate).unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
     arrivals.recv().unwrap();
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
 
-    // The writer is held after the purge is in the journal: the log is closing before it goes on.
+    // The writer pauses once the purge is in the journal, and resumes only after shutdown has
+    // begun.
     log.purge(log_id(1, 79)).await.unwrap();
     arrivals.recv().unwrap();
     let closing = log.clone();
@@ -244,7 +246,7 @@ async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
         tokio::task::yield_now().await;
     }
     drop(arrivals);
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     closed.join().unwrap();
     assert_eq!(log.stats().unwrap().disk_entries, 84, "the shutdown does not wait for the rest");
     assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
@@ -255,7 +257,7 @@ async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
 }
 
 #[tokio::test]
-async fn an_append_that_leaves_a_hole_is_refused_and_changes_nothing() {
+async fn an_append_that_leaves_a_gap_is_rejected_and_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let (log, watch) = open(directory.path(), SMALL).unwrap();
     append(&log, entries(1, 0..3)).await.unwrap();
@@ -269,7 +271,7 @@ async fn an_append_that_leaves_a_hole_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_limited_read_is_cut_by_bytes_and_starts_where_it_was_asked_to() {
+async fn a_limited_read_is_bounded_in_bytes_and_starts_at_the_requested_index() {
     for options in EVERY_KIND {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, _watch) = open(directory.path(), options).unwrap();
@@ -284,7 +286,7 @@ async fn a_limited_read_is_cut_by_bytes_and_starts_where_it_was_asked_to() {
         assert_eq!(limited(20, 22).await, [20], "one entry, however large");
         assert_eq!(limited(7, 7).await, [0; 0]);
         log.purge(log_id(1, 9)).await.unwrap();
-        assert_eq!(limited(9, 12).await, [0; 0], "never from a later entry on");
+        assert_eq!(limited(9, 12).await, [0; 0], "a read never starts at a later entry");
         assert_eq!(limited(10, 12).await, [10, 11]);
     }
 }
@@ -317,7 +319,8 @@ async fn entries_to_apply_are_read_in_pages_of_a_bounded_size() {
         let none: Vec<_> = reader.entries_stream(50..60).await.collect().await;
         assert!(none.is_empty());
 
-        // What is appended after the call is not part of it, though its pages are read later.
+        // The stream excludes entries that are appended after the call, although it reads its pages
+        // later.
         let mut stream = reader.entries_stream(40..100).await;
         let first = stream.next().await.unwrap().unwrap();
         append(&log, (50..55).map(large).collect()).await.unwrap();
@@ -329,17 +332,17 @@ async fn entries_to_apply_are_read_in_pages_of_a_bounded_size() {
 }
 
 #[tokio::test]
-async fn what_is_known_to_be_committed_rides_on_the_next_write() {
+async fn the_commit_index_is_saved_with_the_next_write() {
     let directory = tempfile::tempdir().unwrap();
-    let steps = Arc::new(Steps::default());
-    let (mut log, _watch) = open_with_hooks(directory.path(), SMALL, steps.clone()).unwrap();
+    let counters = Arc::new(Counters::default());
+    let (mut log, _watch) = open_with_hooks(directory.path(), SMALL, counters.clone()).unwrap();
     append(&log, entries(1, 0..3)).await.unwrap();
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
     log.save_committed(Some(log_id(1, 2))).await.unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 2)));
     append(&log, entries(1, 3..4)).await.unwrap();
     log.shutdown();
-    assert_eq!(steps.commits.load(Ordering::SeqCst), 2, "one for each append, none of its own");
+    assert_eq!(counters.commits.load(Ordering::SeqCst), 2, "one for each append, none of its own");
     drop(log);
     let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(1, 2)));
@@ -371,14 +374,14 @@ async fn a_shutdown_writes_what_is_queued_and_refuses_the_rest() {
 }
 
 #[tokio::test]
-async fn everything_queued_is_one_commit_and_is_readable_before_it() {
+async fn queued_appends_share_one_commit_and_are_readable_before_it() {
     let directory = tempfile::tempdir().unwrap();
-    let (gate, arrivals, go_on) = Gate::new();
+    let (gate, arrivals, resume) = Gate::new();
     let (mut log, _watch) = open_with_hooks(directory.path(), SMALL, gate.clone()).unwrap();
     append(&log, entries(1, 0..1)).await.unwrap();
     arrivals.recv().unwrap();
 
-    // The writer is held: nothing of this can be committed yet.
+    // The writer is paused, so none of these appends can be committed yet.
     let mut waiting = Vec::new();
     for index in 1..100 {
         waiting.push(start_append(&log, entries(1, index..index + 1)).await.unwrap());
@@ -392,7 +395,7 @@ async fn everything_queued_is_one_commit_and_is_readable_before_it() {
     let vote = tokio::spawn(async move { voter.save_vote(&RaftVote::new(2, 1)).await });
     tokio::task::yield_now().await;
     drop(arrivals);
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     for flushed in waiting {
         flushed.await.unwrap().unwrap();
     }
@@ -403,10 +406,10 @@ async fn everything_queued_is_one_commit_and_is_readable_before_it() {
 }
 
 #[tokio::test]
-async fn an_append_waits_while_too_much_is_queued_and_a_huge_one_passes() {
+async fn an_append_waits_while_the_queue_is_full_and_an_oversized_one_is_admitted() {
     let directory = tempfile::tempdir().unwrap();
     let options = LogOptions { queue_bytes_max: 10_000, ..SMALL };
-    let (gate, arrivals, go_on) = Gate::new();
+    let (gate, arrivals, resume) = Gate::new();
     let (log, _watch) = open_with_hooks(directory.path(), options, gate.clone()).unwrap();
     append(&log, vec![entry(1, 0, 1_000_000)]).await.unwrap();
     arrivals.recv().unwrap();
@@ -416,7 +419,7 @@ async fn an_append_waits_while_too_much_is_queued_and_a_huge_one_passes() {
     assert!(futures_util::poll!(second.as_mut()).is_pending());
     assert!(log.stats().unwrap().queued_bytes >= 6_000);
     drop(arrivals);
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     first.await.unwrap().unwrap();
     second.await.unwrap().await.unwrap().unwrap();
     assert_eq!(indexes(&read(&log, 0..9).await.unwrap()), [0, 1, 2]);
@@ -424,26 +427,29 @@ async fn an_append_waits_while_too_much_is_queued_and_a_huge_one_passes() {
 }
 
 #[tokio::test]
-async fn what_was_appended_is_flushed_when_the_log_says_so() {
+async fn flushed_waits_for_every_earlier_append() {
     let directory = tempfile::tempdir().unwrap();
-    let (gate, arrivals, go_on) = Gate::new();
+    let (gate, arrivals, resume) = Gate::new();
     let (log, _watch) = open_with_hooks(directory.path(), SMALL, gate.clone()).unwrap();
     log.flushed().await;
     let mut first = start_append(&log, vec![entry(1, 0, 100)]).await.unwrap();
     arrivals.recv().unwrap();
-    // A callback that nobody waits for any more counts as well.
+    // `flushed` also waits for an append whose callback receiver was dropped.
     drop(start_append(&log, vec![entry(1, 1, 100)]).await.unwrap());
     let mut flushed = Box::pin(log.flushed());
     assert!(futures_util::poll!(flushed.as_mut()).is_pending());
     drop(arrivals);
-    go_on.send(()).unwrap();
+    resume.send(()).unwrap();
     flushed.await;
-    assert!(futures_util::FutureExt::now_or_never(&mut first).is_some(), "openraft was told");
+    assert!(
+        futures_util::FutureExt::now_or_never(&mut first).is_some(),
+        "openraft's callback has run"
+    );
     assert_eq!(log.stats().unwrap().queued_bytes, 0);
 }
 
 #[tokio::test]
-async fn memory_holds_no_more_than_its_share_and_reads_do_not_notice() {
+async fn the_in_memory_tail_is_bounded_and_evicted_entries_stay_readable() {
     let directory = tempfile::tempdir().unwrap();
     let options = LogOptions { tail_bytes_max: 20_000, ..SMALL };
     let (log, _watch) = open(directory.path(), options).unwrap();
@@ -451,7 +457,7 @@ async fn memory_holds_no_more_than_its_share_and_reads_do_not_notice() {
     for chunk in written.chunks(7) {
         append(&log, chunk.to_vec()).await.unwrap();
     }
-    // Memory gives up what the disk holds just after that.
+    // Entries are evicted from memory shortly after they are on disk.
     wait_for_stats(&log, |stats| stats.disk_entries == 100 && stats.tail_bytes <= 20_000).await;
     let stats = log.stats().unwrap();
     assert!(stats.tail_bytes <= 20_000 && stats.tail_entries >= 10, "{stats:?}");

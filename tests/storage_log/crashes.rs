@@ -1,8 +1,9 @@
-//! The log and SIGKILL: a real child process writes, stops at a named place, and is killed there.
+//! Crash recovery of the log. A child process writes, stops at a crash point, and is killed there
+//! with SIGKILL.
 //!
-//! This program starts itself again as the child (`as_a_child`, told by variables what to do).
-//! The child prints what was acknowledged; this side kills it, opens the directory itself, and
-//! compares. Crash points exist in debug builds only, and so do these tests.
+//! The child is this test program, running `as_a_child` with its scenario in environment variables.
+//! It prints each acknowledgement. The parent kills it, opens the directory and compares. Crash
+//! points exist only in debug builds, and so do these tests.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -20,51 +21,53 @@ use crate::storage_log::support::{
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";
 const DIRECTORY: &str = "CHAINFIRE_TEST_DIRECTORY";
 
-/// Entries of one append in the scenarios, to see halves.
+/// The number of entries in each append. It is more than one so that a partial append is
+/// detectable.
 const BATCH: u64 = 5;
 
 // ---- the child ----------------------------------------------------------------------------------
 
-/// Not captured by the test harness, and whole lines at once.
-fn say(line: &str) {
+/// Prints a whole line at once, bypassing the test harness's output capture.
+fn report(line: &str) {
     let mut output = std::io::stdout().lock();
     output.write_all(format!("\n{line}\n").as_bytes()).unwrap();
     output.flush().unwrap();
 }
 
 #[tokio::test]
-#[ignore = "the other tests start it"]
+#[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let (mut log, mut watch) = open(Path::new(&directory), DATABASE).unwrap();
     match std::env::var(SCENARIO).unwrap().as_str() {
-        "append" => append_for_ever(&log, next_index(&log).await).await,
+        "append" => append_forever(&log, next_index(&log).await).await,
         "vote" => {
             for term in 1.. {
                 log.save_vote(&RaftVote::new(term, 1)).await.unwrap();
-                say(&format!("acknowledged {term}"));
+                report(&format!("acknowledged {term}"));
             }
         }
         "truncate" => {
             append(&log, entries(1, 0..50)).await.unwrap();
-            say("acknowledged 49");
+            report("acknowledged 49");
             log.truncate_after(Some(log_id(1, 20))).await.unwrap();
-            say("truncated");
-            append_for_ever(&log, 21).await;
+            report("truncated");
+            append_forever(&log, 21).await;
         }
         "purge" => {
             append(&log, entries(1, 0..200)).await.unwrap();
-            say("acknowledged 199");
-            // What a transaction appends it may delete twice over: here it is to take steps.
-            on_the_disk(&log, 200).await;
+            report("acknowledged 199");
+            // A purge may delete up to twice as many entries as its transaction appends. Wait for
+            // the checkpoint, so that this purge takes several steps.
+            wait_for_disk_entries(&log, 200).await;
             log.purge(log_id(1, 149)).await.unwrap();
-            on_the_disk(&log, 50).await;
-            append_for_ever(&log, 200).await;
+            wait_for_disk_entries(&log, 50).await;
+            append_forever(&log, 200).await;
         }
         "cycle" => {
             for index in next_index(&log).await.. {
                 append(&log, vec![entry(1, index, 20_000)]).await.unwrap();
-                say(&format!("acknowledged {index}"));
+                report(&format!("acknowledged {index}"));
                 if let Some(purged) = index.checked_sub(8) {
                     log.purge(log_id(1, purged)).await.unwrap();
                     log.convert().unwrap();
@@ -75,15 +78,15 @@ async fn as_a_child() {
             let mut index = next_index(&log).await;
             let failure = loop {
                 match append(&log, vec![entry(1, index, 3000)]).await {
-                    Ok(()) => say(&format!("acknowledged {index}")),
+                    Ok(()) => report(&format!("acknowledged {index}")),
                     Err(error) => break error,
                 }
                 index += 1;
             };
-            say(&format!("failed {failure}"));
-            say(&format!("fatal {}", watch.failed().await));
+            report(&format!("failed {failure}"));
+            report(&format!("fatal {}", watch.failed().await));
             let refused = start_append(&log, vec![entry(1, index, 16)]).await.unwrap_err();
-            say(&format!("refused {refused}"));
+            report(&format!("refused {refused}"));
         }
         unknown => panic!("no scenario {unknown}"),
     }
@@ -94,15 +97,15 @@ async fn next_index(log: &LogStore) -> u64 {
     last.map_or(0, |last| last.index + 1)
 }
 
-/// Waits until the tables hold so many entries.
-async fn on_the_disk(log: &LogStore, entries: u64) {
+/// Waits until the LMDB tables hold exactly `entries` entries.
+async fn wait_for_disk_entries(log: &LogStore, entries: u64) {
     while log.stats().unwrap().disk_entries != entries {
         tokio::task::yield_now().await;
     }
 }
 
-/// Appends of [`BATCH`] entries, four of them on their way at any time.
-async fn append_for_ever(log: &LogStore, first: u64) {
+/// Appends batches of [`BATCH`] entries forever, with four batches in flight.
+async fn append_forever(log: &LogStore, first: u64) {
     let mut waiting = std::collections::VecDeque::new();
     for start in (first..).step_by(BATCH as usize) {
         let batch = (start..start + BATCH).map(|index| entry(1, index, 500)).collect();
@@ -110,22 +113,22 @@ async fn append_for_ever(log: &LogStore, first: u64) {
         if waiting.len() == 4 {
             let (start, flushed) = waiting.pop_front().unwrap();
             flushed.await.unwrap().unwrap();
-            say(&format!("acknowledged {}", start + BATCH - 1));
+            report(&format!("acknowledged {}", start + BATCH - 1));
         }
     }
 }
 
-// ---- this side ----------------------------------------------------------------------------------
+// ---- the parent ---------------------------------------------------------------------------------
 
-/// A running child and what it says.
-struct Run {
+/// A running child process and its output.
+struct ChildProcess {
     child: Child,
     lines: std::io::Lines<BufReader<std::process::ChildStdout>>,
     /// The highest number that was acknowledged.
     acknowledged: Option<u64>,
 }
 
-impl Run {
+impl ChildProcess {
     /// Starts `scenario` in `directory`, to stop at `crash_point` (`NAME` or `NAME:NTH`), with
     /// files limited to `file_blocks_max` blocks of 512 bytes.
     fn start(
@@ -138,7 +141,7 @@ impl Run {
         let mut command = match file_blocks_max {
             None => Command::new(this_program),
             Some(blocks) => {
-                // A write beyond the limit then fails with EFBIG, and does not kill.
+                // A write beyond the limit then fails with EFBIG instead of killing the process.
                 let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$0\" \"$@\"");
                 let mut shell = Command::new("sh");
                 shell.arg("-c").arg(script).arg(this_program);
@@ -159,7 +162,7 @@ impl Run {
         Self { child, lines, acknowledged: None }
     }
 
-    /// Reads until a line starts with `start`; answers the rest of it.
+    /// Reads until a line begins with `start`, and returns the rest of that line.
     fn until(&mut self, start: &str) -> String {
         loop {
             let line = self.lines.next().unwrap_or_else(|| panic!("ended before '{start}'"));
@@ -173,11 +176,11 @@ impl Run {
         }
     }
 
-    /// SIGKILL, and what was acknowledged until then.
+    /// Sends SIGKILL, and returns the last acknowledgement.
     fn kill(mut self) -> Option<u64> {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        // What it said before it died counts.
+        // Read the output that it printed before it died.
         for line in self.lines.map_while(Result::ok) {
             if let Some(number) = line.strip_prefix("acknowledged ") {
                 self.acknowledged = Some(number.parse().unwrap());
@@ -187,9 +190,9 @@ impl Run {
     }
 }
 
-/// Runs `scenario` in `directory` until `crash_point`, kills it there, and opens what it left.
+/// Runs `scenario` in `directory`, kills it at `crash_point`, and opens the log.
 fn crash(scenario: &str, crash_point: &str, directory: &Path) -> (LogStore, Option<u64>) {
-    let mut run = Run::start(scenario, directory, Some(crash_point), None);
+    let mut run = ChildProcess::start(scenario, directory, Some(crash_point), None);
     run.until("crash point ");
     let acknowledged = run.kill();
     (open(directory, DATABASE).unwrap().0, acknowledged)
@@ -202,8 +205,8 @@ fn new_log(options: LogOptions) -> tempfile::TempDir {
     directory
 }
 
-/// All entries, which must be what was written and consecutive.
-async fn whole(log: &LogStore) -> Vec<RaftEntry> {
+/// Returns all entries, after checking that they are intact and consecutive.
+async fn verified_entries(log: &LogStore) -> Vec<RaftEntry> {
     let found = read(log, 0..u64::MAX).await.unwrap();
     for found in &found {
         let openraft::EntryPayload::Normal(command) = &found.payload else {
@@ -219,66 +222,72 @@ async fn whole(log: &LogStore) -> Vec<RaftEntry> {
     found
 }
 
-/// The log takes more, after whatever happened to it.
-async fn goes_on(log: &LogStore) {
+/// Checks that the log accepts another append.
+async fn assert_writable(log: &LogStore) {
     let next = next_index(log).await;
     append(log, vec![entry(9, next, 16)]).await.unwrap();
     assert_eq!(indexes(&read(log, next..next + 9).await.unwrap()), [next]);
 }
 
 #[tokio::test]
-async fn killed_before_a_commit_nothing_of_the_batch_is_there() {
+async fn a_kill_before_a_commit_loses_the_whole_batch() {
     for options in [SMALL, DATABASE] {
         for nth in [1, 2, 5] {
             let directory = new_log(options);
             let point = format!("log.before_commit:{nth}");
             let (log, acknowledged) = crash("append", &point, directory.path());
-            let found = whole(&log).await.len() as u64;
+            let found = verified_entries(&log).await.len() as u64;
             let acknowledged = acknowledged.map_or(0, |last| last + 1);
-            assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
-            assert_eq!(found % BATCH, 0, "no part of an append");
+            assert!(
+                found >= acknowledged,
+                "{found} of {acknowledged} acknowledged entries survived"
+            );
+            assert_eq!(found % BATCH, 0, "appends are atomic");
             if nth == 1 {
                 assert_eq!(found, 0);
             }
-            goes_on(&log).await;
+            assert_writable(&log).await;
         }
     }
 }
 
 #[tokio::test]
-async fn killed_after_a_commit_all_of_the_batch_is_there() {
+async fn a_kill_after_a_commit_keeps_the_whole_batch() {
     for options in [SMALL, DATABASE] {
         for nth in [1, 2, 5] {
             let directory = new_log(options);
             let point = format!("log.after_commit:{nth}");
             let (log, acknowledged) = crash("append", &point, directory.path());
-            let found = whole(&log).await.len() as u64;
+            let found = verified_entries(&log).await.len() as u64;
             let acknowledged = acknowledged.map_or(0, |last| last + 1);
             assert!(found > acknowledged, "{found}: committed, and never acknowledged");
-            assert_eq!(found % BATCH, 0, "no part of an append");
-            goes_on(&log).await;
+            assert_eq!(found % BATCH, 0, "appends are atomic");
+            assert_writable(&log).await;
         }
     }
 }
 
-/// Between the journal and the tables: what was acknowledged is in the one or the other.
+/// During a checkpoint, every acknowledged entry is in the journal or in the tables.
 #[tokio::test]
-async fn killed_while_the_tables_take_over_nothing_acknowledged_is_lost() {
+async fn a_kill_during_a_checkpoint_loses_nothing_acknowledged() {
     for point in ["log.before_checkpoint", "log.after_checkpoint"] {
         for nth in [1, 2, 5] {
             let directory = tempfile::tempdir().unwrap();
             let (log, acknowledged) = crash("append", &format!("{point}:{nth}"), directory.path());
-            let found = whole(&log).await.len() as u64;
+            let found = verified_entries(&log).await.len() as u64;
             let acknowledged = acknowledged.expect("a checkpoint follows an acknowledgement") + 1;
-            assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
-            assert_eq!(found % BATCH, 0, "no part of an append");
-            goes_on(&log).await;
+            assert!(
+                found >= acknowledged,
+                "{found} of {acknowledged} acknowledged entries survived"
+            );
+            assert_eq!(found % BATCH, 0, "appends are atomic");
+            assert_writable(&log).await;
         }
     }
 }
 
 #[tokio::test]
-async fn killed_while_it_saves_a_vote_the_vote_before_is_there() {
+async fn a_kill_while_saving_a_vote_keeps_the_previous_vote() {
     let directory = tempfile::tempdir().unwrap();
     let (log, acknowledged) = crash("vote", "log.save_vote:3", directory.path());
     assert_eq!(acknowledged, Some(2));
@@ -287,11 +296,11 @@ async fn killed_while_it_saves_a_vote_the_vote_before_is_there() {
     let (log, acknowledged) = crash("vote", "log.after_commit:3", directory.path());
     assert_eq!(acknowledged, Some(2));
     assert_eq!(log.reader().read_vote().await.unwrap(), Some(RaftVote::new(3, 1)));
-    goes_on(&log).await;
+    assert_writable(&log).await;
 }
 
 #[tokio::test]
-async fn killed_while_it_truncates_all_is_there_or_all_is_removed() {
+async fn a_truncation_is_atomic_across_a_kill() {
     for options in [SMALL, DATABASE] {
         for (point, expected) in
             [("log.truncate", 50), ("log.before_commit:2", 50), ("log.after_commit:2", 21)]
@@ -299,46 +308,52 @@ async fn killed_while_it_truncates_all_is_there_or_all_is_removed() {
             let directory = new_log(options);
             let (log, acknowledged) = crash("truncate", point, directory.path());
             assert_eq!(acknowledged, Some(49));
-            assert_eq!(whole(&log).await.len(), expected, "{point}");
-            goes_on(&log).await;
+            assert_eq!(verified_entries(&log).await.len(), expected, "{point}");
+            assert_writable(&log).await;
         }
     }
 }
 
 #[tokio::test]
-async fn killed_while_it_purges_what_is_kept_is_whole_and_the_rest_goes_later() {
+async fn a_kill_during_a_purge_keeps_later_entries_and_the_purge_resumes() {
     for point in ["log.purge", "log.purge:2", "log.purge:4"] {
         let directory = tempfile::tempdir().unwrap();
         let (log, acknowledged) = crash("purge", point, directory.path());
-        let found = whole(&log).await;
+        let found = verified_entries(&log).await;
         let last = found.last().unwrap().log_id.index;
         assert!(last >= acknowledged.unwrap() && last >= 199, "{point}: {last}");
         let state = log.clone().get_log_state().await.unwrap();
         assert_eq!(found[0].log_id.index, 150, "{point}");
         assert_eq!(state.last_purged_log_id, Some(log_id(1, 149)), "{point}");
-        goes_on(&log).await;
+        assert_writable(&log).await;
         while log.stats().unwrap().disk_entries != log.stats().unwrap().entries {
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// One directory, killed again and again at no particular place.
+/// Kills the child repeatedly in the same directory, without a crash point.
 #[tokio::test]
-async fn killed_at_any_moment_nothing_acknowledged_is_lost() {
+async fn a_kill_at_any_moment_loses_nothing_acknowledged() {
     for options in [SMALL, DATABASE] {
         let directory = new_log(options);
         let mut entries_before = 0;
         for acknowledgements in [1, 7, 2, 31, 12, 3, 19, 5] {
-            let mut run = Run::start("append", directory.path(), None, None);
+            let mut run = ChildProcess::start("append", directory.path(), None, None);
             for _ in 0..acknowledgements {
                 run.until("acknowledged");
             }
             let acknowledged = run.kill().unwrap() + 1;
             let (log, watch) = open(directory.path(), DATABASE).unwrap();
-            let found = whole(&log).await.len() as u64;
-            assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
-            assert!(acknowledged >= entries_before, "the child went on after what was there");
+            let found = verified_entries(&log).await.len() as u64;
+            assert!(
+                found >= acknowledged,
+                "{found} of {acknowledged} acknowledged entries survived"
+            );
+            assert!(
+                acknowledged >= entries_before,
+                "the child continued after the existing entries"
+            );
             assert!(watch.current().is_none());
             entries_before = found;
         }
@@ -346,11 +361,11 @@ async fn killed_at_any_moment_nothing_acknowledged_is_lost() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_fatal_and_clear_and_loses_nothing_acknowledged() {
-    // Page by page, and inside a run of pages.
+async fn a_full_disk_is_a_fatal_error_and_loses_nothing_acknowledged() {
+    // The limits fall both on page boundaries and inside a run of pages.
     for file_blocks_max in [2048, 2052, 2060, 2072] {
         let directory = tempfile::tempdir().unwrap();
-        let mut run = Run::start("fill", directory.path(), None, Some(file_blocks_max));
+        let mut run = ChildProcess::start("fill", directory.path(), None, Some(file_blocks_max));
         let failed = run.until("failed ");
         assert!(failed.contains("no space left on the disk of "), "{failed}");
         assert!(failed.contains("free space and restart the node"), "{failed}");
@@ -363,15 +378,15 @@ async fn a_full_disk_is_fatal_and_clear_and_loses_nothing_acknowledged() {
         assert!(acknowledged > 50, "{acknowledged}");
 
         let (log, watch) = open(directory.path(), DATABASE).unwrap();
-        let found = whole(&log).await;
+        let found = verified_entries(&log).await;
         assert!(found.last().unwrap().log_id.index >= acknowledged);
-        goes_on(&log).await;
+        assert_writable(&log).await;
         assert!(watch.current().is_none());
     }
 }
 
 #[tokio::test]
-async fn killed_at_any_step_of_the_conversion_or_of_a_segment_s_life_nothing_is_lost() {
+async fn a_kill_during_conversion_or_segment_creation_or_recycling_loses_nothing() {
     let of_segments = [
         "between_segments",
         "segment_created",
@@ -387,24 +402,24 @@ async fn killed_at_any_step_of_the_conversion_or_of_a_segment_s_life_nothing_is_
         for point in points {
             let directory = new_log(options);
             let (log, acknowledged) = crash("cycle", &format!("log.{point}"), directory.path());
-            let found = whole(&log).await;
+            let found = verified_entries(&log).await;
             assert!(found.last().map(|it| it.log_id.index) >= acknowledged, "{point}");
             assert!(found.len() as u64 >= acknowledged.unwrap_or(0).min(8), "{point}");
             assert_eq!(log.lost(), None, "{point}");
             assert_eq!(log.is_converted(), options == SMALL || *point == "after_conversion");
             drop(log);
             let (log, _watch) = open(directory.path(), SMALL).unwrap();
-            assert!(whole(&log).await == found, "{point}");
-            goes_on(&log).await;
+            assert!(verified_entries(&log).await == found, "{point}");
+            assert_writable(&log).await;
         }
     }
 }
 
 #[tokio::test]
-async fn an_interrupted_repair_of_unused_blocks_is_no_loss() {
+async fn an_interrupted_repair_of_unused_blocks_reports_no_loss() {
     let directory = new_log(SMALL);
     std::fs::write(directory.path().join("log/segment.0000000001"), []).unwrap();
     let (log, _) = crash("append", "log.repair", directory.path());
     assert_eq!(log.lost(), None);
-    goes_on(&log).await;
+    assert_writable(&log).await;
 }

@@ -1,9 +1,9 @@
-//! The log by its public face.
+//! The Raft log, tested through its public API.
 
 mod contract;
+mod corruption;
 #[cfg(debug_assertions)]
 mod crashes;
-mod damage;
 mod model;
 mod segments;
 mod suite;

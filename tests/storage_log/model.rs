@@ -1,4 +1,4 @@
-//! Random histories against a naive model: a vector, a purged id, a vote.
+//! Random histories, compared with a naive model that has the entries, the purged ID and the vote.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,9 @@ use proptest::test_runner::TestCaseError;
 use crate::storage_log::support::{SMALL, entry, log_id, open, start_append};
 
 #[derive(Clone, Debug)]
-enum Step {
-    /// Append so many entries of so many bytes, in a term that is so much higher; wait or not.
+enum Action {
+    /// Raises the term by `term_step` and appends `count` entries. Waits for the flush if `wait` is
+    /// set.
     Append {
         count: u64,
         payload_bytes: usize,
@@ -23,7 +24,7 @@ enum Step {
     Truncate {
         share: u64,
     },
-    /// Purge this share of the entries, in percent; above 100 beyond the end.
+    /// Purge this share of the entries, in percent. More than 100 purges beyond the end.
     Purge {
         share: u64,
     },
@@ -35,23 +36,23 @@ enum Step {
         count: u64,
     },
     Reopen,
-    /// Start the conversion to segments, and go on meanwhile.
+    /// Start the conversion to segments, without waiting for it.
     Convert,
 }
 
-fn any_step() -> impl Strategy<Value = Step> {
+fn any_action() -> impl Strategy<Value = Action> {
     prop_oneof![
         6 => (1..40u64, 16..600usize, 0..2u64, any::<bool>()).prop_map(
             |(count, payload_bytes, term_step, wait)| {
-                Step::Append { count, payload_bytes, term_step, wait }
+                Action::Append { count, payload_bytes, term_step, wait }
             }
         ),
-        2 => (0..=100u64).prop_map(|share| Step::Truncate { share }),
-        2 => (0..=110u64).prop_map(|share| Step::Purge { share }),
-        1 => (0..9u64).prop_map(|term| Step::Vote { term }),
-        5 => (0..300u64, 0..100u64).prop_map(|(from, count)| Step::Read { from, count }),
-        1 => Just(Step::Reopen),
-        1 => Just(Step::Convert),
+        2 => (0..=100u64).prop_map(|share| Action::Truncate { share }),
+        2 => (0..=110u64).prop_map(|share| Action::Purge { share }),
+        1 => (0..9u64).prop_map(|term| Action::Vote { term }),
+        5 => (0..300u64, 0..100u64).prop_map(|(from, count)| Action::Read { from, count }),
+        1 => Just(Action::Reopen),
+        1 => Just(Action::Convert),
     ]
 }
 
@@ -83,14 +84,14 @@ impl Model {
     }
 }
 
-async fn run(steps: Vec<Step>, options: LogOptions) -> Result<(), TestCaseError> {
+async fn run(steps: Vec<Action>, options: LogOptions) -> Result<(), TestCaseError> {
     let directory = tempfile::tempdir().unwrap();
     let mut log = open(directory.path(), options).unwrap().0;
     let mut model = Model::default();
     let mut waiting = Vec::new();
     for step in steps {
         match step {
-            Step::Append { count, payload_bytes, term_step, wait } => {
+            Action::Append { count, payload_bytes, term_step, wait } => {
                 model.term += term_step;
                 let next = model.next_index();
                 let entries: Vec<_> = (next..next + count)
@@ -106,14 +107,14 @@ async fn run(steps: Vec<Step>, options: LogOptions) -> Result<(), TestCaseError>
                     waiting.push(flushed);
                 }
             }
-            Step::Truncate { share } => {
+            Action::Truncate { share } => {
                 let mut kept = model.entries.clone();
                 let _ = kept.split_off(&model.at(share));
                 model.entries = kept;
                 model.term += 1;
                 log.truncate_after(model.last()).await.unwrap();
             }
-            Step::Purge { share } => {
+            Action::Purge { share } => {
                 let index = model.at(share);
                 let purged = model
                     .entries
@@ -123,17 +124,17 @@ async fn run(steps: Vec<Step>, options: LogOptions) -> Result<(), TestCaseError>
                 model.purged = Some(purged);
                 log.purge(purged).await.unwrap();
             }
-            Step::Vote { term } => {
+            Action::Vote { term } => {
                 let vote = RaftVote::new(term, 1);
                 model.vote = Some(vote);
                 log.save_vote(&vote).await.unwrap();
             }
-            Step::Read { from, count } => {
+            Action::Read { from, count } => {
                 let from = model.first_index().saturating_sub(20) + from;
                 check_reads(&log, &model, from, from + count).await?;
             }
-            Step::Convert => log.convert().unwrap(),
-            Step::Reopen => {
+            Action::Convert => log.convert().unwrap(),
+            Action::Reopen => {
                 drop(log);
                 log = open(directory.path(), options).unwrap().0;
             }
@@ -181,8 +182,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_history_reads_as_the_model_says(
-        steps in prop::collection::vec(any_step(), 1..40),
+    fn random_histories_agree_with_the_model(
+        steps in prop::collection::vec(any_action(), 1..40),
         tail_bytes_max in prop_oneof![Just(0usize), Just(4_000), Just(1 << 20)],
         segment_bytes in prop_oneof![Just(0usize), Just(16 << 10)],
     ) {

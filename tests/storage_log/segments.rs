@@ -1,4 +1,4 @@
-//! Log format 3: reuse of segments, power cuts, and damage to every block and file.
+//! Log format 3: segment reuse, power loss, and corruption of every block and file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,7 +41,8 @@ impl Image {
         directory
     }
 
-    /// Returns the files after these appends: without the shutdown, and with it.
+    /// Appends `written`, and returns the files as a crash would leave them and as a clean shutdown
+    /// does.
     async fn after(&self, written: &[RaftEntry]) -> [Self; 2] {
         let directory = self.restore();
         let (log, _watch) = open(directory.path(), TINY).unwrap();
@@ -86,8 +87,8 @@ impl Image {
         self.block(&place)[999] ^= 1;
     }
 
-    /// Opens the log, and checks that it takes a write and then reopens with the same outcome. Returns
-    /// its entries, and the last lost one if it reports a loss.
+    /// Opens the log, and checks that it accepts a write and then reopens with the same outcome.
+    /// Returns its entries, and the last lost one if it reports a loss.
     async fn recover(&self, applied: Option<LogId>) -> (Vec<RaftEntry>, Option<Option<u64>>) {
         let directory = self.restore();
         let (sink, hooks) = (FatalSink::channel().0, Arc::new(NoHooks));
@@ -137,14 +138,14 @@ async fn no_damage_to_a_block_or_a_file_loses_an_entry_unreported() {
             for damaged in damaged {
                 let (found, lost) = damaged.recover(None).await;
                 assert!(written.starts_with(&found), "{place:?}");
-                let is_whole = found == written;
+                let is_complete = found == written;
                 match lost {
-                    None => assert!(is_whole, "{place:?}, closed: {is_closed}"),
+                    None => assert!(is_complete, "{place:?}, closed: {is_closed}"),
                     Some(None) => assert!(!is_closed, "{place:?}"),
-                    Some(Some(last)) => assert!(last == 5 && !is_whole, "{place:?}: {last}"),
+                    Some(Some(last)) => assert!(last == 5 && !is_complete, "{place:?}: {last}"),
                 }
                 assert!(lost.is_none() || name.starts_with("segment"), "{place:?}");
-                losses += usize::from(!is_whole);
+                losses += usize::from(!is_complete);
             }
         }
         assert!(losses >= 20, "{losses}");
@@ -152,7 +153,7 @@ async fn no_damage_to_a_block_or_a_file_loses_an_entry_unreported() {
 }
 
 #[tokio::test]
-async fn a_power_cut_may_leave_any_blocks_of_the_last_record() {
+async fn a_power_loss_may_persist_any_blocks_of_the_last_record() {
     let kept = entries(1, [1]);
     let [mut before, _] = Image::recycled().await.after(&kept).await;
     let [mut after, _] = before.after(&[entry(1, 2, 14_000)]).await;
@@ -171,7 +172,7 @@ async fn a_power_cut_may_leave_any_blocks_of_the_last_record() {
     for mask in 1..15 {
         let mut torn = tear(after.clone(), &mut before, mask);
         assert!(torn.recover(None).await == (kept.clone(), None), "{mask}");
-        // A second cut leaves exactly the other blocks of an equal record.
+        // A second power loss persists exactly the other blocks of an identical record.
         let [again, _] = torn.after(&[entry(1, 2, 14_000)]).await;
         assert!(
             tear(again, &mut torn, !mask).recover(None).await == (kept.clone(), None),
@@ -186,7 +187,7 @@ async fn an_old_copy_of_a_file_is_detected() {
     let [killed, closed] = before.after(&written).await;
     let changed = before.0.iter().filter(|(name, old)| closed.0[*name] != **old);
     let changed: Vec<_> = changed.collect();
-    // Without a shutdown, nothing on this disk proves the records of the last segment.
+    // Without a clean shutdown, nothing on this disk shows that the last segment had records.
     for (image, files) in [(&closed, &changed[..]), (&killed, &changed[..changed.len() - 1])] {
         for &(name, old) in files {
             let mut image = image.clone();
@@ -220,7 +221,7 @@ async fn damage_within_the_applied_entries_loses_nothing() {
 }
 
 #[tokio::test]
-async fn the_records_behind_a_loss_stay_on_the_disk_across_restarts() {
+async fn the_records_after_a_loss_stay_on_disk_across_restarts() {
     let [mut image, _] = Image::recycled().await.after(&written()).await;
     image.flip_entry(1, 2);
     let directory = image.restore();
@@ -306,7 +307,7 @@ async fn purged_segments_are_reused_and_the_surplus_is_removed() {
         log.stats().unwrap().file_bytes == 17 * TINY.segment_bytes as u64
     });
     let paths = || fs::read_dir(directory.path().join("log")).unwrap().map(|it| it.unwrap().path());
-    // Open files keep their inodes from being used again.
+    // Keeping the files open prevents reuse of their inodes.
     let held: Vec<_> = paths().map(|path| fs::File::open(path).unwrap()).collect();
     let inodes: BTreeSet<_> = held.iter().map(|file| file.metadata().unwrap().ino()).collect();
     for index in 1..60 {

@@ -1,5 +1,5 @@
-//! openraft's own suite with every read from the disk: nothing stays in memory after its commit.
-//! (`storage_state` runs it with the memory.)
+//! openraft's test suite with the in-memory tail disabled, so that every read comes from disk.
+//! `storage_state` runs the suite with the tail enabled.
 
 use std::sync::Arc;
 
@@ -33,6 +33,6 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn openraft_finds_no_fault_with_every_read_from_the_disk() {
+async fn openrafts_suite_passes_with_every_read_from_disk() {
     Suite::test_all(Builder).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! What the tests of the log share: opening one, making entries, waiting for callbacks.
+//! Helpers for the log tests: opening a log, creating entries and waiting for callbacks.
 
 use std::io;
 use std::path::Path;
@@ -17,7 +17,7 @@ use openraft::alias::OneshotReceiverOf;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 
-/// Where a callback's outcome arrives.
+/// Receives the result of an append's flush callback.
 pub(crate) type Flushed = OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
 /// Limits small enough for tests.
@@ -40,8 +40,8 @@ pub(crate) const DATABASE: LogOptions = LogOptions { segment_bytes: 0, ..SMALL }
 pub(crate) const EVERY_KIND: [LogOptions; 4] =
     [SMALL, ALL_FROM_DISK, DATABASE, LogOptions { segment_bytes: 0, ..ALL_FROM_DISK }];
 
-/// Nothing is kept in memory but what is not committed, and every commit is one of the tables:
-/// every read comes from the disk.
+/// Only unflushed entries stay in memory, and every commit bypasses the journal. Every read
+/// therefore comes from disk.
 pub(crate) const ALL_FROM_DISK: LogOptions =
     LogOptions { tail_bytes_max: 0, journal_segment_bytes: 0, ..SMALL };
 
@@ -64,7 +64,7 @@ pub(crate) fn open(
     open_with_hooks(path, options, Arc::new(NoHooks))
 }
 
-/// [`open`], with somebody who measures.
+/// Like [`open`], with storage hooks.
 pub(crate) fn open_with_hooks(
     path: &Path,
     options: LogOptions,
@@ -85,12 +85,13 @@ pub(crate) fn convert(log: &LogStore) {
     wait_for("the log is converted", || log.is_converted());
 }
 
-/// openraft's log id.
+/// Returns an openraft log ID.
 pub(crate) fn log_id(term: u64, index: u64) -> RaftLogId {
     RaftLogId::new_term_index(term, index)
 }
 
-/// An entry whose payload tells its term and index and is `payload_bytes` long (at least 16).
+/// Returns an entry whose payload encodes its term and index. The payload has `payload_bytes`
+/// bytes, but at least 16.
 pub(crate) fn entry(term: u64, index: u64, payload_bytes: usize) -> RaftEntry {
     let mut payload = [term.to_be_bytes(), index.to_be_bytes()].concat();
     payload.resize(payload_bytes.max(16), index as u8);
@@ -105,7 +106,7 @@ pub(crate) fn entries(term: u64, indexes: impl IntoIterator<Item = u64>) -> Vec<
     indexes.into_iter().map(|index| entry(term, index, 16)).collect()
 }
 
-/// Appends, and answers the receiver of the callback's outcome.
+/// Starts an append, and returns the receiver for its flush callback.
 pub(crate) async fn start_append(log: &LogStore, entries: Vec<RaftEntry>) -> io::Result<Flushed> {
     let (sender, receiver) = TypeConfig::oneshot();
     log.clone().append(entries, IOFlushed::<TypeConfig>::signal(sender)).await?;

@@ -1,4 +1,4 @@
-//! Users, roles and keys on the disk, in memory and in snapshots.
+//! Users, roles and access keys on disk, in memory and in snapshots.
 
 use std::sync::Arc;
 
@@ -6,7 +6,9 @@ use chainfire::machine::StateView;
 use chainfire::types::{AccessKey, AccessOperation, AccessTables, Operation};
 use tempfile::TempDir;
 
-use crate::storage_state::support::{build_snapshot, execute, install_snapshot, open, unhurried};
+use crate::storage_state::support::{
+    build_snapshot, execute, install_snapshot, manual_flush, open,
+};
 use crate::support::requests::put;
 
 fn key(id: &str) -> AccessKey {
@@ -47,15 +49,15 @@ fn check(access: &AccessTables) {
 }
 
 #[tokio::test]
-async fn what_is_applied_is_published_before_the_next_entry_and_survives_a_restart() {
+async fn an_access_change_is_published_before_the_next_entry_and_survives_a_restart() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     let published = store.access();
     for (number, operation) in (1..).zip(operations()) {
         execute(&store, operation).await;
         assert_eq!(published.borrow().revision, number);
         if number == 7 {
-            // What went and what came lie in two generations of the memory table.
+            // The flush puts the creations and the removals into different memtable generations.
             store.flush().await.unwrap();
         }
     }
@@ -63,20 +65,20 @@ async fn what_is_applied_is_published_before_the_next_entry_and_survives_a_resta
     assert!(Arc::ptr_eq(&store.view().unwrap().access(), &published.borrow()));
     store.shutdown();
     drop(store);
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     check(&store.access().borrow());
     execute(&store, put("a", "1")).await;
 }
 
 #[tokio::test]
-async fn a_snapshot_carries_them_to_another_node() {
+async fn a_snapshot_carries_the_access_tables_to_another_node() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let (source, _watch) = open(from.path(), unhurried()).unwrap();
+    let (source, _watch) = open(from.path(), manual_flush()).unwrap();
     for operation in operations() {
         execute(&source, operation).await;
     }
     let file = build_snapshot(&source).await.unwrap();
-    let (target, _watch) = open(to.path(), unhurried()).unwrap();
+    let (target, _watch) = open(to.path(), manual_flush()).unwrap();
     let published = target.access();
     install_snapshot(&target, file).await.unwrap();
     check(&published.borrow());

@@ -1,4 +1,4 @@
-//! Applying, reading back, flushing, opening again.
+//! Applying entries, reading, flushing and reopening.
 
 use chainfire::consensus::{EncodedCommands, RaftEntry};
 use chainfire::machine::StateView;
@@ -10,14 +10,14 @@ use openraft::storage::RaftStateMachine;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, blank, command, entry, execute, hasty, log_id, open, pairs, unhurried, value,
+    apply, blank, command, eager_flush, entry, execute, log_id, manual_flush, open, pairs, value,
 };
 use crate::support::requests::{delete, put};
 
 #[tokio::test]
-async fn what_is_applied_is_visible_before_it_is_on_the_disk() {
+async fn an_applied_write_is_visible_before_it_is_flushed() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("key", "value")).await;
     let view = store.view().unwrap();
     assert_eq!((view.revision(), value(&view, "key").unwrap()), (2, "value".into()));
@@ -34,7 +34,7 @@ async fn what_is_applied_is_visible_before_it_is_on_the_disk() {
 #[tokio::test]
 async fn a_view_stays_at_its_revision_whatever_is_applied_and_flushed() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("a", "1")).await;
     let in_memory = store.view().unwrap();
     store.flush().await.unwrap();
@@ -61,9 +61,9 @@ async fn a_view_stays_at_its_revision_whatever_is_applied_and_flushed() {
 }
 
 #[tokio::test]
-async fn a_store_opened_again_stands_where_it_was_durable() {
+async fn a_reopened_store_resumes_at_its_last_flushed_entry() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     let address = PeerAddress { name: "n".into(), peer_addr: "127.0.0.1:1".into() };
     let register = Operation::RegisterMember {
         node_id: 3,
@@ -79,7 +79,7 @@ async fn a_store_opened_again_stands_where_it_was_durable() {
     store.shutdown();
     drop(store);
 
-    let (mut store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (mut store, _watch) = open(path.path(), manual_flush()).unwrap();
     assert_eq!(*store.applied().borrow(), applied);
     assert_eq!(*store.durable().borrow(), applied.log_id);
     assert_eq!(store.applied_state().await.unwrap().0, Some(log_id(1, 3)));
@@ -90,7 +90,7 @@ async fn a_store_opened_again_stands_where_it_was_durable() {
 #[tokio::test]
 async fn an_entry_out_of_order_stops_the_store() {
     let path = TempDir::new().unwrap();
-    let (store, mut watch) = open(path.path(), unhurried()).unwrap();
+    let (store, mut watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("a", "1")).await;
     let error = apply(&store, [blank(2)]).await.unwrap_err();
     assert!(error.to_string().contains("log entry 2 does not follow"), "{error}");
@@ -98,13 +98,13 @@ async fn an_entry_out_of_order_stops_the_store() {
     let expected = StorageError::NotConsecutive { expected: 1, found: 2 };
     assert_eq!(fatal.to_string(), expected.to_string());
     apply(&store, [blank(1)]).await.unwrap_err();
-    assert_eq!(value(&store.view().unwrap(), "a").unwrap(), "1", "reading goes on");
+    assert_eq!(value(&store.view().unwrap(), "a").unwrap(), "1", "reads still work");
 }
 
 #[tokio::test]
-async fn half_an_entry_is_not_there_after_a_start() {
+async fn a_partially_applied_entry_is_not_persisted() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("a", "1")).await;
     let commands = [command(put("a", "2")).encode(), "of a later release\u{ff}".into()];
     let payload = EntryPayload::Normal(EncodedCommands(join_commands(&commands)));
@@ -113,21 +113,21 @@ async fn half_an_entry_is_not_there_after_a_start() {
     store.shutdown();
     drop(store);
 
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     let applied = store.applied().borrow().log_id;
     assert!(applied.is_none_or(|applied| applied.index == 0), "{applied:?}");
     assert!(value(&store.view().unwrap(), "a").is_none_or(|value| value == "1"));
 }
 
 #[tokio::test]
-async fn applying_waits_for_the_disk_when_too_much_is_in_memory() {
+async fn applying_waits_for_a_flush_when_the_memtable_is_full() {
     let path = TempDir::new().unwrap();
-    let options = StateOptions { unflushed_bytes_max: 4_096, flush_bytes: 2_048, ..hasty() };
+    let options = StateOptions { unflushed_bytes_max: 4_096, flush_bytes: 2_048, ..eager_flush() };
     let (store, _watch) = open(path.path(), options).unwrap();
     for index in 0..400 {
         apply(&store, [entry(index, &command(put("key", "value")))]).await.unwrap();
         let unflushed = store.stats().unwrap().unflushed_bytes;
-        assert!(unflushed < 8_192, "{unflushed} bytes wait for the disk");
+        assert!(unflushed < 8_192, "{unflushed} bytes are not flushed");
     }
     assert_eq!(store.view().unwrap().revision(), 401);
 }
@@ -135,7 +135,7 @@ async fn applying_waits_for_the_disk_when_too_much_is_in_memory() {
 #[tokio::test]
 async fn after_shutdown_reading_works_and_applying_is_refused() {
     let path = TempDir::new().unwrap();
-    let (store, watch) = open(path.path(), unhurried()).unwrap();
+    let (store, watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("a", "1")).await;
     store.shutdown();
     store.shutdown();
@@ -143,5 +143,5 @@ async fn after_shutdown_reading_works_and_applying_is_refused() {
     assert_eq!(value(&store.view().unwrap(), "a").unwrap(), "1");
     let error = apply(&store, [blank(1)]).await.unwrap_err();
     assert_eq!(error.to_string(), StorageError::ShutDown.to_string());
-    assert!(watch.current().is_none(), "a shutdown is no failure");
+    assert!(watch.current().is_none(), "a shutdown is not a failure");
 }

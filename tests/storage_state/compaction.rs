@@ -1,4 +1,4 @@
-//! Compaction on the disk: what goes, what stays, and when.
+//! Which versions compaction removes from disk, and when.
 
 use chainfire::machine::StateView;
 use chainfire::types::{KeyRange, Revision};
@@ -6,14 +6,14 @@ use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, command, entry, execute, hasty, open, pairs, unhurried, value,
+    apply, command, eager_flush, entry, execute, manual_flush, open, pairs, value,
 };
 use crate::support::requests::{compact, delete, put};
 
 #[tokio::test]
 async fn a_tombstone_at_the_compacted_revision_stays_until_the_next_compaction() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     let kept = |keys, versions| {
         wait_for("compaction has finished", || {
             let stats = store.stats().unwrap();
@@ -43,20 +43,20 @@ async fn a_tombstone_at_the_compacted_revision_stays_until_the_next_compaction()
 }
 
 #[tokio::test]
-async fn what_a_restart_interrupted_is_finished_after_it() {
+async fn an_interrupted_compaction_finishes_after_a_restart() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    // Far more than one step looks at.
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
+    // Far more versions than one compaction step visits.
     let puts = (0..25_000).map(|index| entry(index, &command(put("key", "value"))));
     apply(&store, puts).await.unwrap();
     store.flush().await.unwrap();
     execute(&store, compact(24_000)).await;
-    // The compaction is on the disk, its work is not done: a shutdown does one step.
+    // A shutdown persists the compact revision, but runs only one step of the removal.
     store.shutdown();
     let left = store.stats().unwrap().versions;
     assert!(left > 1_001, "{left} versions");
     drop(store);
-    let (store, _watch) = open(path.path(), hasty()).unwrap();
+    let (store, _watch) = open(path.path(), eager_flush()).unwrap();
     wait_for("compaction has finished", || store.stats().unwrap().versions == 25_001 - 24_000 + 1);
     let view = store.view().unwrap();
     for at in [24_000, 24_001, 25_001] {
@@ -66,9 +66,9 @@ async fn what_a_restart_interrupted_is_finished_after_it() {
 }
 
 #[tokio::test]
-async fn what_was_compacted_is_told_until_it_is_removed() {
+async fn compacted_events_are_readable_until_they_are_removed() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     for value in ["1", "2", "3"] {
         execute(&store, put("k", value)).await;
     }
@@ -83,7 +83,11 @@ async fn what_was_compacted_is_told_until_it_is_removed() {
     wait_for("compaction has finished", || {
         store.view().unwrap().first_complete_revision().unwrap() == last
     });
-    assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 3, "a view stays");
+    assert_eq!(
+        view.events(from, last, usize::MAX).unwrap().events.len(),
+        3,
+        "an old view is unchanged"
+    );
     let view = store.view().unwrap();
     let from = Revision::new(last, 0);
     assert_eq!(view.events(from, last, usize::MAX).unwrap().events.len(), 1);

@@ -16,7 +16,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
-use crate::storage_state::support::{apply, command, execute, hasty, log_id, next_index, open};
+use crate::storage_state::support::{
+    apply, command, eager_flush, execute, log_id, next_index, open,
+};
 use crate::support::requests::{all_of, at_revision, delete, txn_delete, txn_put};
 
 const KEYS: u32 = 12_000;
@@ -35,10 +37,10 @@ async fn put_all(store: &StateStore, keys: &[Bytes]) {
 /// Returns the count of a page, and about how many thousand keys it visited.
 fn count(view: &View, range: &KeyRange, at: u64, limit: u64) -> (u64, u32) {
     let request = RangeRequest { limit, count_only: limit == 0, ..at_revision(range.clone(), at) };
-    let looks = Cell::new(0);
-    let look = || looks.replace(looks.get() + 1) == u32::MAX;
-    let response = machine::range_within(view, &request, Visits::until(&look));
-    (response.unwrap().unwrap().unwrap().count, looks.get())
+    let checks = Cell::new(0);
+    let is_cancelled = || checks.replace(checks.get() + 1) == u32::MAX;
+    let response = machine::range_within(view, &request, Visits::until(&is_cancelled));
+    (response.unwrap().unwrap().unwrap().count, checks.get())
 }
 
 fn random_range(random: &mut StdRng) -> KeyRange {
@@ -52,7 +54,7 @@ fn random_range(random: &mut StdRng) -> KeyRange {
     }
 }
 
-/// Returns a write, and makes it in `keys`. Large deletes are staged.
+/// Returns a random write, and applies it to `keys`. Large deletes are staged.
 fn random_write(random: &mut StdRng, keys: &mut BTreeSet<Bytes>) -> Operation {
     let first = random.random_range(0..KEYS);
     let kind = random.random_range(0..40);
@@ -87,7 +89,7 @@ async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts
         let mut keys = BTreeSet::new();
         let mut history: Vec<(u64, Arc<[Bytes]>)> = Vec::new();
         for _start in 0..2 {
-            let (store, _) = open(directory.path(), hasty()).unwrap();
+            let (store, _) = open(directory.path(), eager_flush()).unwrap();
             let mut views = Vec::new();
             for _ in 0..150 {
                 execute(&store, random_write(&mut random, &mut keys)).await;
@@ -118,7 +120,7 @@ async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listing_visits_the_range_once_while_keys_are_created_and_deleted() {
     let directory = TempDir::new().unwrap();
-    let (store, _) = open(directory.path(), hasty()).unwrap();
+    let (store, _) = open(directory.path(), eager_flush()).unwrap();
     put_all(&store, &(0..20_000).map(key).collect::<Vec<_>>()).await;
     let pinned = store.view().unwrap().revision();
     for page in 0..40 {
@@ -139,9 +141,9 @@ async fn a_listing_visits_the_range_once_while_keys_are_created_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_an_import_brings_in_parts_of_one_revision_are_counted() {
+async fn keys_that_are_imported_in_parts_of_one_revision_are_counted() {
     let directory = TempDir::new().unwrap();
-    let (store, _) = open(directory.path(), hasty()).unwrap();
+    let (store, _) = open(directory.path(), eager_flush()).unwrap();
     let step = async |step: Step| {
         let bytes = command(Operation::Put(step.to_put())).encode_in(2);
         let payload = EntryPayload::Normal(EncodedCommands(join_commands(&[bytes])));

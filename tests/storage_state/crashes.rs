@@ -1,9 +1,9 @@
-//! The state and SIGKILL: a real child process applies, stops at a named place, and is killed
-//! there.
+//! Crash recovery of the state. A child process applies entries, stops at a crash point, and is
+//! killed there with SIGKILL.
 //!
-//! This program starts itself again as the child (`as_a_child`, told by variables what to do).
-//! What the child applies follows from the index of each entry, so this side knows the state at
-//! every point of the log. Crash points exist in debug builds only, and so do these tests.
+//! The child is this test program, running `as_a_child` with its scenario in environment variables.
+//! Each entry is a function of its index, so the parent knows the expected state at every index.
+//! Crash points exist only in debug builds, and so do these tests.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -18,24 +18,24 @@ use chainfire::wait::wait_for;
 use openraft::storage::RaftStateMachine;
 
 use crate::storage_state::support::{
-    apply, build_snapshot, command, entry_of, hasty, install_snapshot, log_id, next_index, open,
-    pairs, receive, unhurried,
+    apply, build_snapshot, command, eager_flush, entry_of, install_snapshot, log_id, manual_flush,
+    next_index, open, pairs, receive,
 };
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{all_of, compact, delete, put_request, txn_put};
 
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";
 const DIRECTORY: &str = "CHAINFIRE_TEST_DIRECTORY";
-/// Where the snapshot to install comes from.
+/// The path of the snapshot to install.
 const DONOR: &str = "CHAINFIRE_TEST_DONOR";
 /// Entries applied together.
 const BATCH: u64 = 10;
 
-/// Entries without a compaction among them, so that the one after them has much to do.
+/// These entries contain no compaction, so the next compaction has much to remove.
 const UNCOMPACTED: std::ops::Range<u64> = 200..15_000;
 
-/// What is in the log at `index`. Some entries hold several commands, which are applied all or not at
-/// all: their puts have no number by which they could be recognised when they come again.
+/// Returns the commands of the entry at `index`. Some entries have several commands, which must be
+/// applied atomically. The extra put has no request ID, so applying it twice would be visible.
 fn commands_at(index: u64) -> Vec<LogCommand> {
     let together = || {
         let request = put_request("together", format!("{index}"));
@@ -86,40 +86,40 @@ fn expected(last: Option<u64>) -> MemoryView {
 
 // ---- the child ----------------------------------------------------------------------------------
 
-/// Not captured by the test harness, and whole lines at once.
-fn say(line: &str) {
+/// Prints a whole line at once, bypassing the test harness's output capture.
+fn report(line: &str) {
     let mut output = std::io::stdout().lock();
     output.write_all(format!("\n{line}\n").as_bytes()).unwrap();
     output.flush().unwrap();
 }
 
-/// Little at a time, so that there is much to interrupt.
+/// Flushes in small commits, so that there are many to interrupt.
 fn small() -> StateOptions {
-    StateOptions { flush_bytes: 8 << 10, ..hasty() }
+    StateOptions { flush_bytes: 8 << 10, ..eager_flush() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "the other tests start it"]
+#[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let scenario = std::env::var(SCENARIO).unwrap();
 
     let (store, mut watch) = open(Path::new(&directory), small()).unwrap();
     match scenario.as_str() {
-        "apply" => apply_for_ever(&store).await,
+        "apply" => apply_forever(&store).await,
         "compact" => {
             apply_up_to(&store, UNCOMPACTED.end + 20).await;
             store.flush().await.unwrap();
-            say(&format!("durable {}", UNCOMPACTED.end + 19));
+            report(&format!("durable {}", UNCOMPACTED.end + 19));
             std::future::pending().await
         }
         "export" => {
             apply_up_to(&store, 200).await;
             build_snapshot(&store).await.unwrap();
-            say("built");
+            report("built");
             apply_up_to(&store, 400).await;
             build_snapshot(&store).await.unwrap();
-            apply_for_ever(&store).await;
+            apply_forever(&store).await;
         }
         "install" => {
             apply_up_to(&store, 100).await;
@@ -127,13 +127,13 @@ async fn as_a_child() {
             let donor = std::env::var(DONOR).unwrap();
             let file = receive(Path::new(&directory), Path::new(&donor));
             install_snapshot(&store, file).await.unwrap();
-            apply_for_ever(&store).await;
+            apply_forever(&store).await;
         }
         "defragment" => {
             apply_up_to(&store, 400).await;
             let writing = store.clone();
-            tokio::spawn(async move { apply_for_ever(&writing).await });
-            panic!("nobody stopped it: {:?}", store.defragment().await);
+            tokio::spawn(async move { apply_forever(&writing).await });
+            panic!("the crash point was not reached: {:?}", store.defragment().await);
         }
         "fill" => {
             let failure = loop {
@@ -145,11 +145,11 @@ async fn as_a_child() {
                 if let Err(error) = store.flush().await {
                     break error.to_string();
                 }
-                say(&format!("durable {}", next + BATCH - 1));
+                report(&format!("durable {}", next + BATCH - 1));
             };
-            say(&format!("failed {failure}"));
-            say(&format!("fatal {}", watch.failed().await));
-            assert!(store.view().unwrap().revision() > 1, "reading goes on");
+            report(&format!("failed {failure}"));
+            report(&format!("fatal {}", watch.failed().await));
+            assert!(store.view().unwrap().revision() > 1, "reads still work");
         }
         unknown => panic!("no scenario {unknown}"),
     }
@@ -160,28 +160,28 @@ pub(crate) async fn apply_up_to(store: &StateStore, end: u64) {
     apply(store, entries).await.unwrap();
 }
 
-/// Batches without end, telling what is durable.
-async fn apply_for_ever(store: &StateStore) {
+/// Applies batches forever, and prints the durable index after each.
+async fn apply_forever(store: &StateStore) {
     loop {
         apply_up_to(store, next_index(store) + BATCH).await;
         let durable = *store.durable().borrow();
         if let Some(LogId { index, .. }) = durable {
-            say(&format!("durable {index}"));
+            report(&format!("durable {index}"));
         }
     }
 }
 
-// ---- this side ----------------------------------------------------------------------------------
+// ---- the parent ---------------------------------------------------------------------------------
 
-/// A running child and what it says.
-struct Run {
+/// A running child process and its output.
+struct ChildProcess {
     child: Child,
     lines: std::io::Lines<BufReader<std::process::ChildStdout>>,
-    /// The last entry that was said to be durable.
+    /// The last index that the child reported as durable.
     durable: Option<u64>,
 }
 
-impl Run {
+impl ChildProcess {
     /// Starts `scenario` in `directory`, to stop at `crash_point` (`NAME` or `NAME:NTH`), with
     /// files limited to `file_blocks_max` blocks of 512 bytes.
     fn start(
@@ -195,7 +195,7 @@ impl Run {
         let mut command = match file_blocks_max {
             None => Command::new(this_program),
             Some(blocks) => {
-                // A write beyond the limit then fails with EFBIG, and does not kill.
+                // A write beyond the limit then fails with EFBIG instead of killing the process.
                 let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$0\" \"$@\"");
                 let mut shell = Command::new("sh");
                 shell.arg("-c").arg(script).arg(this_program);
@@ -223,7 +223,7 @@ impl Run {
         }
     }
 
-    /// Reads until a line starts with `start`; answers the rest of it.
+    /// Reads until a line begins with `start`, and returns the rest of that line.
     fn until(&mut self, start: &str) -> String {
         loop {
             let line = self.lines.next().unwrap_or_else(|| panic!("ended before '{start}'"));
@@ -235,11 +235,11 @@ impl Run {
         }
     }
 
-    /// SIGKILL, and what was durable until then.
+    /// Sends SIGKILL, and returns the last index that was reported as durable.
     fn kill(mut self) -> Option<u64> {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        // What it said before it died counts.
+        // Read the output that it printed before it died.
         while let Some(Ok(line)) = self.lines.next() {
             self.note(&line);
         }
@@ -247,21 +247,21 @@ impl Run {
     }
 }
 
-/// Runs `scenario` in `directory` until `crash_point` and kills it there. Answers what was said
-/// to be durable.
+/// Runs `scenario` in `directory` and kills it at `crash_point`. Returns the last index that was
+/// reported as durable.
 pub(crate) fn crash(
     scenario: &str,
     crash_point: &str,
     directory: &Path,
     donor: Option<&Path>,
 ) -> Option<u64> {
-    let mut run = Run::start(scenario, directory, Some(crash_point), donor, None);
+    let mut run = ChildProcess::start(scenario, directory, Some(crash_point), donor, None);
     run.until("crash point ");
     run.kill()
 }
 
-/// The state is exactly that of the log up to where it says it is; answers where that is.
-pub(crate) fn whole(store: &StateStore) -> Option<u64> {
+/// Checks that the state equals the model at its applied index, and returns that index.
+pub(crate) fn verify_state(store: &StateStore) -> Option<u64> {
     let applied = *store.applied().borrow();
     let last = applied.log_id.map(|log_id| log_id.index);
     let model = expected(last);
@@ -281,64 +281,64 @@ pub(crate) fn whole(store: &StateStore) -> Option<u64> {
     last
 }
 
-/// Opens a directory that this process has just closed. A child that another test is about to start
-/// has the lock for a moment: until it is another program.
-fn open_again(directory: &Path) -> (StateStore, FatalWatch) {
+/// Opens a directory that this process has just closed. A child that another test has forked holds
+/// the inherited lock until it calls `exec`.
+fn reopen(directory: &Path) -> (StateStore, FatalWatch) {
     let opened = std::cell::OnceCell::new();
-    wait_for("the state opens", || match open(directory, unhurried()) {
+    wait_for("the state opens", || match open(directory, manual_flush()) {
         Err(StorageError::DirectoryInUse { .. }) => false,
         other => opened.set(other.unwrap()).is_ok(),
     });
     opened.into_inner().unwrap()
 }
 
-/// Applying goes on from there, compaction included, and survives a further opening.
-pub(crate) async fn goes_on(store: StateStore, directory: &Path) {
+/// Checks that the store applies and compacts further entries, and keeps them across a reopen.
+pub(crate) async fn assert_writable(store: StateStore, directory: &Path) {
     let end = next_index(&store) + 60;
     apply_up_to(&store, end).await;
     store.flush().await.unwrap();
-    whole(&store);
+    verify_state(&store);
     let model = expected(Some(end - 1));
     let versions: usize = model.history.values().map(Vec::len).sum();
     wait_for("compaction has finished", || store.stats().unwrap().versions == versions as u64);
     drop(store);
-    let (store, watch) = open_again(directory);
-    assert_eq!(whole(&store), Some(end - 1));
+    let (store, watch) = reopen(directory);
+    assert_eq!(verify_state(&store), Some(end - 1));
     assert!(watch.current().is_none());
 }
 
 #[tokio::test]
-async fn killed_around_a_commit_the_state_is_whole_and_nothing_durable_is_lost() {
+async fn a_kill_around_a_commit_leaves_a_consistent_state_and_loses_nothing_durable() {
     let points = ["state.before_commit", "state.after_commit"];
     for (point, nth) in points.iter().flat_map(|point| [1, 2, 7].map(|nth| (point, nth))) {
         let directory = tempfile::tempdir().unwrap();
         let durable = crash("apply", &format!("{point}:{nth}"), directory.path(), None);
-        let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-        let found = whole(&store);
+        let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        let found = verify_state(&store);
         assert!(found >= durable, "{point}:{nth}: {found:?} of {durable:?}");
         if *point == "state.after_commit" {
-            assert!(found > durable, "{point}:{nth}: committed, and not yet told");
+            assert!(found > durable, "{point}:{nth}: committed, but not yet reported");
         } else if nth == 1 {
             assert_eq!(found, None, "{point}");
         }
-        goes_on(store, directory.path()).await;
+        assert_writable(store, directory.path()).await;
     }
 }
 
 #[tokio::test]
-async fn killed_while_it_compacts_the_rest_is_removed_later() {
+async fn a_compaction_resumes_after_a_kill() {
     let points = ["state.before_compaction_commit", "state.after_compaction_commit"];
     for (point, nth) in points.iter().flat_map(|point| [1, 2].map(|nth| (point, nth))) {
         let directory = tempfile::tempdir().unwrap();
         let durable = crash("compact", &format!("{point}:{nth}"), directory.path(), None);
-        let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-        assert!(whole(&store) >= durable, "{point}:{nth}");
-        goes_on(store, directory.path()).await;
+        let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        assert!(verify_state(&store) >= durable, "{point}:{nth}");
+        assert_writable(store, directory.path()).await;
     }
 }
 
 #[tokio::test]
-async fn killed_in_an_export_no_file_is_left() {
+async fn a_kill_during_an_export_leaves_no_file() {
     let points = [
         "snapshot.in_export:1",
         "snapshot.in_export:3",
@@ -350,19 +350,19 @@ async fn killed_in_an_export_no_file_is_left() {
     for point in points {
         let directory = tempfile::tempdir().unwrap();
         crash("export", point, directory.path(), None);
-        let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-        whole(&store);
+        let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        verify_state(&store);
         let unfinished = std::fs::read_dir(directory.path().join("snapshots")).unwrap();
         assert_eq!(unfinished.count(), 0, "{point}");
         build_snapshot(&store).await.unwrap();
-        goes_on(store, directory.path()).await;
+        assert_writable(store, directory.path()).await;
     }
 }
 
 #[tokio::test]
-async fn killed_in_an_install_the_old_state_or_the_new_one_is_there() {
+async fn a_kill_during_an_install_leaves_the_old_or_the_new_state() {
     let donor = tempfile::tempdir().unwrap();
-    let (donor_store, _watch) = open(donor.path(), unhurried()).unwrap();
+    let (donor_store, _watch) = open(donor.path(), manual_flush()).unwrap();
     apply_up_to(&donor_store, 700).await;
     let snapshot = build_snapshot(&donor_store).await.unwrap();
     let points =
@@ -370,38 +370,39 @@ async fn killed_in_an_install_the_old_state_or_the_new_one_is_there() {
     for (point, state) in points {
         let directory = tempfile::tempdir().unwrap();
         crash("install", point, directory.path(), Some(snapshot.path()));
-        let (mut store, _watch) = open(directory.path(), unhurried()).unwrap();
-        assert_eq!(whole(&store), Some(state), "{point}");
+        let (mut store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        assert_eq!(verify_state(&store), Some(state), "{point}");
         assert_eq!(store.applied_state().await.unwrap().0, Some(log_id(1, state)), "{point}");
 
         let epochs = std::fs::read_dir(directory.path().join("state")).unwrap().count();
         assert_eq!(epochs, 2, "{point}: CURRENT and one epoch");
-        goes_on(store, directory.path()).await;
+        assert_writable(store, directory.path()).await;
     }
 }
 
-/// One directory, killed again and again at no particular place.
+/// Kills the child repeatedly in the same directory, without a crash point.
 #[tokio::test]
-async fn killed_at_any_moment_the_state_is_whole_and_nothing_durable_is_lost() {
+async fn a_kill_at_any_moment_leaves_a_consistent_state_and_loses_nothing_durable() {
     let directory = tempfile::tempdir().unwrap();
     for flushes in [1, 9, 3, 40, 17, 5] {
-        let mut run = Run::start("apply", directory.path(), None, None, None);
+        let mut run = ChildProcess::start("apply", directory.path(), None, None, None);
         for _ in 0..flushes {
             run.until("durable ");
         }
         let durable = run.kill();
-        let (store, watch) = open(directory.path(), unhurried()).unwrap();
-        assert!(whole(&store) >= durable);
+        let (store, watch) = open(directory.path(), manual_flush()).unwrap();
+        assert!(verify_state(&store) >= durable);
         assert!(watch.current().is_none());
     }
 }
 
 #[tokio::test]
-async fn a_full_disk_is_fatal_and_clear_and_loses_nothing_durable() {
-    // Page by page, and inside a run of pages.
+async fn a_full_disk_is_a_fatal_error_and_loses_nothing_durable() {
+    // The limits fall both on page boundaries and inside a run of pages.
     for file_blocks_max in [1024, 1036, 1048] {
         let directory = tempfile::tempdir().unwrap();
-        let mut run = Run::start("fill", directory.path(), None, None, Some(file_blocks_max));
+        let mut run =
+            ChildProcess::start("fill", directory.path(), None, None, Some(file_blocks_max));
         let failed = run.until("failed ");
         let fatal = run.until("fatal ");
         assert!(fatal.starts_with("no space left on the disk of "), "{fatal}");
@@ -410,16 +411,16 @@ async fn a_full_disk_is_fatal_and_clear_and_loses_nothing_durable() {
         assert!(run.child.wait().unwrap().success());
         let durable = run.kill();
         assert!(durable > Some(20), "{durable:?}");
-        let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-        assert!(whole(&store) >= durable);
-        goes_on(store, directory.path()).await;
+        let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        assert!(verify_state(&store) >= durable);
+        assert_writable(store, directory.path()).await;
     }
 }
 
 #[tokio::test]
-async fn a_full_map_is_fatal_and_clear_and_a_larger_one_goes_on() {
+async fn a_full_map_is_a_fatal_error_and_a_larger_map_recovers() {
     let directory = tempfile::tempdir().unwrap();
-    let options = StateOptions { map_bytes: 512 << 10, ..hasty() };
+    let options = StateOptions { map_bytes: 512 << 10, ..eager_flush() };
     let (store, mut watch) = open(directory.path(), options).unwrap();
     let (mut durable, mut index) = (None, 0);
     let failure = loop {
@@ -440,7 +441,7 @@ async fn a_full_map_is_fatal_and_clear_and_a_larger_one_goes_on() {
     assert!(fatal.contains("reached its limit of 524288 bytes; raise its map size"), "{fatal}");
     assert!(failure.ends_with(&fatal), "{failure}");
     drop(store);
-    let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-    assert!(whole(&store) >= durable);
-    goes_on(store, directory.path()).await;
+    let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+    assert!(verify_state(&store) >= durable);
+    assert_writable(store, directory.path()).await;
 }

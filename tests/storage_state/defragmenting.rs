@@ -1,4 +1,4 @@
-//! Free room goes back to the disk while everybody reads and writes.
+//! Defragmentation returns free space to the file system while reads and writes continue.
 
 use std::path::Path;
 
@@ -8,8 +8,10 @@ use chainfire::types::{KeyRange, Operation};
 use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
-use crate::storage_state::crashes::{apply_up_to, crash, goes_on, whole};
-use crate::storage_state::support::{execute, hasty, next_index, noise, open, pairs, unhurried};
+use crate::storage_state::crashes::{apply_up_to, assert_writable, crash, verify_state};
+use crate::storage_state::support::{
+    eager_flush, execute, manual_flush, next_index, noise, open, pairs,
+};
 use crate::support::requests::{compact, delete, put_request};
 
 fn epochs(directory: &Path) -> usize {
@@ -23,7 +25,7 @@ async fn fill_and_empty(store: &StateStore) {
         execute(store, Operation::Put(put_request(format!("big/{number}"), value))).await;
     }
     execute(store, delete(KeyRange::prefix("big/"))).await;
-    // A tombstone at the very revision would stay.
+    // Compaction would keep tombstones that are exactly at the compacted revision.
     execute(store, Operation::Put(put_request("after", "it"))).await;
     execute(store, compact(store.view().unwrap().revision())).await;
     store.flush().await.unwrap();
@@ -33,7 +35,7 @@ async fn fill_and_empty(store: &StateStore) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_file_shrinks_while_others_read_and_write() {
     let directory = TempDir::new().unwrap();
-    let (store, watch) = open(directory.path(), hasty()).unwrap();
+    let (store, watch) = open(directory.path(), eager_flush()).unwrap();
     apply_up_to(&store, 200).await;
     let everything = KeyRange::all();
     let old = store.view().unwrap();
@@ -54,38 +56,38 @@ async fn the_file_shrinks_while_others_read_and_write() {
     assert!(times > 1, "nothing was written meanwhile");
     writer.await.unwrap();
     assert_eq!(pairs(&old, &everything, old.revision()), seen);
-    assert_eq!(whole(&store), Some(1_699));
+    assert_eq!(verify_state(&store), Some(1_699));
     assert_eq!(epochs(directory.path()), 1);
     assert!(watch.current().is_none());
-    goes_on(store, directory.path()).await;
+    assert_writable(store, directory.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_deleted_and_compacted_takes_no_room_any_more() {
+async fn the_space_of_deleted_and_compacted_keys_is_reclaimed() {
     let directory = TempDir::new().unwrap();
-    let (store, _watch) = open(directory.path(), hasty()).unwrap();
+    let (store, _watch) = open(directory.path(), eager_flush()).unwrap();
     fill_and_empty(&store).await;
     let done = store.defragment().await.unwrap();
     assert!(done.after_bytes * 4 < done.before_bytes, "{done:?}");
     assert_eq!(store.stats().unwrap().file_bytes, done.after_bytes);
     let revision = store.view().unwrap().revision();
     drop(store);
-    let (store, _watch) = open(directory.path(), hasty()).unwrap();
+    let (store, _watch) = open(directory.path(), eager_flush()).unwrap();
     assert_eq!(store.view().unwrap().revision(), revision);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_copy_is_made_at_a_time_and_nobody_queues_for_another() {
+async fn a_concurrent_defragmentation_is_rejected_as_busy() {
     let directory = TempDir::new().unwrap();
-    let (store, _watch) = open(directory.path(), hasty()).unwrap();
+    let (store, _watch) = open(directory.path(), eager_flush()).unwrap();
     fill_and_empty(&store).await;
-    let asked = (0..32).map(|_| {
+    let calls = (0..32).map(|_| {
         let store = store.clone();
         tokio::spawn(async move { store.defragment().await })
     });
     let mut done = 0;
-    for asked in asked.collect::<Vec<_>>() {
-        match asked.await.unwrap() {
+    for call in calls.collect::<Vec<_>>() {
+        match call.await.unwrap() {
             Ok(_) => done += 1,
             Err(refused) => assert!(matches!(refused, DefragmentError::Busy), "{refused}"),
         }
@@ -94,13 +96,13 @@ async fn one_copy_is_made_at_a_time_and_nobody_queues_for_another() {
 }
 
 #[tokio::test]
-async fn killed_in_a_defragmentation_the_old_file_or_the_new_one_is_the_state() {
+async fn a_kill_during_defragmentation_leaves_the_old_or_the_new_file() {
     for point in ["defragment.copied", "defragment.before_switch", "defragment.after_switch"] {
         let directory = TempDir::new().unwrap();
         let durable = crash("defragment", point, directory.path(), None);
-        let (store, _watch) = open(directory.path(), unhurried()).unwrap();
-        assert!(whole(&store) >= durable, "{point}");
+        let (store, _watch) = open(directory.path(), manual_flush()).unwrap();
+        assert!(verify_state(&store) >= durable, "{point}");
         assert_eq!(epochs(directory.path()), 1, "{point}");
-        goes_on(store, directory.path()).await;
+        assert_writable(store, directory.path()).await;
     }
 }

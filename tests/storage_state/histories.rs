@@ -1,8 +1,8 @@
-//! Random histories through the storage, against a state in memory: flushed, compacted, opened
-//! again and carried over by snapshots at random moments.
+//! Random histories, compared between the storage and an in-memory state. The store is flushed,
+//! compacted, reopened and transferred by snapshot at random moments.
 //!
-//! The seeds are fixed; a failure names its seed and step. Set `CHAINFIRE_TEST_SEED` to explore
-//! another set of histories.
+//! The seeds are fixed. A failure reports its seed and step. Set `CHAINFIRE_TEST_SEED` to explore
+//! other histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, build_snapshot, entry, install_snapshot, next_index, open, pairs, unhurried,
+    apply, build_snapshot, entry, install_snapshot, manual_flush, next_index, open, pairs,
 };
 use crate::support::clients::Clients;
 use crate::support::generator::{Generator, Revisions};
@@ -21,7 +21,7 @@ use crate::support::memory_view::MemoryView;
 
 const HISTORIES: u64 = 8;
 const STEPS: u64 = 400;
-/// Revisions looked at in each check, spread over what is readable.
+/// The number of revisions that each check samples from the readable history.
 const REVISIONS_CHECKED: u64 = 40;
 
 struct History {
@@ -48,26 +48,26 @@ impl History {
 
     async fn run(&mut self) {
         for step in 0..STEPS {
-            let place = format!("seed {}, step {step}", self.seed);
+            let context = format!("seed {}, step {step}", self.seed);
             match self.generator.below(200) {
-                0..150 => self.write(&place).await,
-                150..175 => self.read(&place),
+                0..150 => self.write(&context).await,
+                150..175 => self.read(&context),
                 175..195 => self.store.flush().await.unwrap(),
                 195..198 => self.reopen(),
-                _ => self.move_to_another_directory(&place).await,
+                _ => self.move_to_another_directory(&context).await,
             }
             if step % 50 == 49 {
-                self.check(&place);
-                self.check_export(&place).await;
+                self.check(&context);
+                self.check_export(&context).await;
             }
         }
         while let Some(staged) = self.model.deletes.first() {
             let operation = Operation::ContinueDelete { revision: staged.revision, keys: 9 };
-            let command = self.clients.of_the_cluster(operation);
+            let command = self.clients.cluster_command(operation);
             self.model.apply_within(&command, &self.options.apply_limits);
             apply(&self.store, [entry(next_index(&self.store), &command)]).await.unwrap();
         }
-        self.check_what_is_kept().await;
+        self.check_retained_versions().await;
         assert!(self.watch.current().is_none());
     }
 
@@ -75,7 +75,7 @@ impl History {
         Revisions { compacted: self.model.compact_revision, current: self.model.revision }
     }
 
-    async fn write(&mut self, place: &str) {
+    async fn write(&mut self, context: &str) {
         let mut entries = Vec::new();
         for offset in 0..=self.generator.below(4) {
             let revisions = self.revisions();
@@ -83,28 +83,28 @@ impl History {
                 Some(staged) if self.generator.chance(15) => {
                     let operation =
                         Operation::ContinueDelete { revision: staged.revision, keys: 9 };
-                    self.clients.of_the_cluster(operation)
+                    self.clients.cluster_command(operation)
                 }
                 _ => self.clients.next_command(&mut self.generator, revisions),
             };
             let applied = self.model.apply_within(&command, &self.options.apply_limits);
-            self.clients.answered(&mut self.generator, &command, &applied.response);
+            self.clients.deliver_response(&mut self.generator, &command, &applied.response);
             if let Some(RequestName::Session(id)) = command.request_id {
                 self.seen_clients.insert(id.client);
             }
             entries.push(entry(next_index(&self.store) + offset, &command));
         }
-        apply(&self.store, entries).await.unwrap_or_else(|error| panic!("{place}: {error}"));
+        apply(&self.store, entries).await.unwrap_or_else(|error| panic!("{context}: {error}"));
     }
 
-    fn read(&mut self, place: &str) {
+    fn read(&mut self, context: &str) {
         let request = self.generator.range(self.revisions());
         let view = self.store.view().unwrap();
         let Ok(expected) = range(&self.model, &request);
-        assert_eq!(range(&view, &request).unwrap(), expected, "{place}: {request:?}");
+        assert_eq!(range(&view, &request).unwrap(), expected, "{context}: {request:?}");
         let request = self.generator.read_txn(self.revisions());
         let Ok(expected) = read_txn(&self.model, &request);
-        assert_eq!(read_txn(&view, &request).unwrap(), expected, "{place}: {request:?}");
+        assert_eq!(read_txn(&view, &request).unwrap(), expected, "{context}: {request:?}");
     }
 
     fn reopen(&mut self) {
@@ -115,8 +115,8 @@ impl History {
         (self.store, self.watch) = open(path, self.options.clone()).unwrap();
     }
 
-    /// Carries the state over by a snapshot, onto a store with something else in it.
-    async fn move_to_another_directory(&mut self, place: &str) {
+    /// Transfers the state by snapshot to a store that is not empty.
+    async fn move_to_another_directory(&mut self, context: &str) {
         let path = TempDir::new().unwrap();
         let (store, watch) = open(path.path(), self.options.clone()).unwrap();
         apply(&store, [crate::storage_state::support::blank(0)]).await.unwrap();
@@ -128,49 +128,51 @@ impl History {
             .await;
         } else {
             let file = build_snapshot(&self.store).await.unwrap();
-            install_snapshot(&store, file).await.unwrap_or_else(|error| panic!("{place}: {error}"));
+            install_snapshot(&store, file)
+                .await
+                .unwrap_or_else(|error| panic!("{context}: {error}"));
         }
-        assert_eq!(*store.applied().borrow(), *self.store.applied().borrow(), "{place}");
-        assert_eq!(*store.durable().borrow(), store.applied().borrow().log_id, "{place}");
+        assert_eq!(*store.applied().borrow(), *self.store.applied().borrow(), "{context}");
+        assert_eq!(*store.durable().borrow(), store.applied().borrow().log_id, "{context}");
         (self.store, self.watch, self.path) = (store, watch, path);
     }
 
-    /// An export that is read after further changes has the bytes that it had before them.
-    async fn check_export(&mut self, place: &str) {
+    /// Checks that later writes do not change the bytes of an open export.
+    async fn check_export(&mut self, context: &str) {
         let export = self.store.open_export().await.unwrap();
         let before = crate::storage_state::streams::pieces(&export);
         for _ in 0..12 {
-            self.write(place).await;
+            self.write(context).await;
             self.store.flush().await.unwrap();
-            assert!(crate::storage_state::streams::pieces(&export) == before, "{place}");
+            assert!(crate::storage_state::streams::pieces(&export) == before, "{context}");
         }
         drop(export);
         self.store.remove_unpinned();
     }
 
-    /// What is readable at many revisions, and every session.
-    fn check(&self, place: &str) {
+    /// Compares a sample of revisions, and every session, with the model.
+    fn check(&self, context: &str) {
         let view = self.store.view().unwrap();
-        assert_eq!(view.revision(), self.model.revision, "{place}");
-        assert_eq!(view.compact_revision(), self.model.compact_revision, "{place}");
+        assert_eq!(view.revision(), self.model.revision, "{context}");
+        assert_eq!(view.compact_revision(), self.model.compact_revision, "{context}");
         let (oldest, now) = (self.model.compact_revision.max(1), self.model.revision);
         let stride = ((now - oldest) / REVISIONS_CHECKED).max(1);
         let newest = now.saturating_sub(2).max(oldest)..=now;
         for at in (oldest..=now).step_by(stride as usize).chain(newest) {
             let expected = pairs(&self.model, &KeyRange::all(), at);
-            assert_eq!(pairs(&view, &KeyRange::all(), at), expected, "{place}, revision {at}");
+            assert_eq!(pairs(&view, &KeyRange::all(), at), expected, "{context}, revision {at}");
         }
         let user = Principal("test".into());
-        assert_eq!(view.session_totals(&user), self.model.session_totals(&user), "{place}");
-        assert_eq!(view.forgotten(), self.model.forgotten, "{place}");
+        assert_eq!(view.session_totals(&user), self.model.session_totals(&user), "{context}");
+        assert_eq!(view.forgotten(), self.model.forgotten, "{context}");
         for (user, before_ms) in [(None, u64::MAX), (Some(&user), self.model.leader_time_ms)] {
             let Ok(overdue) = self.model.overdue_sessions(user, before_ms, usize::MAX);
             let found = view.overdue_sessions(user, before_ms, usize::MAX).unwrap();
-            assert_eq!(found, overdue, "{place}");
+            assert_eq!(found, overdue, "{context}");
         }
         for client in &self.seen_clients {
             let expected = self.model.sessions.get(client);
-            assert_eq!(view.session(*client).unwrap().as_ref(), expected, "{place}");
+            assert_eq!(view.session(*client).unwrap().as_ref(), expected, "{context}");
         }
         let members: BTreeMap<_, _> = self
             .store
@@ -178,12 +180,12 @@ impl History {
             .into_iter()
             .map(|(node, address, client_addr)| (node, (address, client_addr)))
             .collect();
-        assert_eq!(members, self.model.members, "{place}");
-        assert_eq!(view.staged_deletes(), self.model.deletes, "{place}");
+        assert_eq!(members, self.model.members, "{context}");
+        assert_eq!(view.staged_deletes(), self.model.deletes, "{context}");
     }
 
-    /// Compaction leaves on the disk what the model leaves in memory, and nothing more.
-    async fn check_what_is_kept(&self) {
+    /// Checks that compaction leaves exactly as many keys and versions on disk as in the model.
+    async fn check_retained_versions(&self) {
         self.store.flush().await.unwrap();
         let versions: usize = self.model.history.values().map(Vec::len).sum();
         let expected = (self.model.history.len() as u64, versions as u64);
@@ -200,11 +202,11 @@ async fn random_histories_agree_with_a_state_in_memory() {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
         .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
     for seed in base_seed..base_seed + HISTORIES {
-        History::new(seed, unhurried()).run().await;
+        History::new(seed, manual_flush()).run().await;
     }
 }
 
-/// Nearly every delete of several keys is staged, and written out in many steps.
+/// Nearly every delete of several keys is staged, and written in many steps.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
@@ -216,7 +218,7 @@ async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
         ..ApplyLimits::default()
     };
     for seed in base_seed + 900..base_seed + 900 + HISTORIES {
-        let options = StateOptions { apply_limits, ..unhurried() };
+        let options = StateOptions { apply_limits, ..manual_flush() };
         History::new(seed, options).run().await;
     }
 }

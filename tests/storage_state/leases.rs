@@ -1,4 +1,4 @@
-//! Leases and the keys attached to them: in every place that a state may come from.
+//! Leases and their attached keys after a restart and after a snapshot install.
 
 use chainfire::machine::StateView;
 use chainfire::storage::{StateStore, View};
@@ -6,8 +6,8 @@ use chainfire::types::{GrantLeaseRequest, KeyRange, Operation, PutRequest};
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, build_snapshot, command, entry, execute, hasty, install_snapshot, next_index, open,
-    receive, unhurried,
+    apply, build_snapshot, command, eager_flush, entry, execute, install_snapshot, manual_flush,
+    next_index, open, receive,
 };
 use crate::support::requests::{delete, put, put_request};
 
@@ -15,7 +15,8 @@ fn leased(key: &'static str, lease: i64) -> Operation {
     Operation::Put(PutRequest { lease, ..put_request(key, "v") })
 }
 
-/// Two leases, one of them renewed, with keys that were moved, put without a lease, and deleted.
+/// Grants two leases and renews one. Attaches keys, and then moves, detaches or deletes some of
+/// them.
 async fn with_leases(store: &StateStore) {
     for id in [7, 9] {
         execute(store, Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds: 60 })).await;
@@ -44,8 +45,8 @@ fn check(store: &StateStore) {
 }
 
 #[tokio::test]
-async fn leases_and_their_keys_survive_a_restart_and_travel_with_a_snapshot() {
-    for options in [unhurried(), hasty()] {
+async fn leases_and_their_keys_survive_a_restart_and_a_snapshot() {
+    for options in [manual_flush(), eager_flush()] {
         let (path, other) = (TempDir::new().unwrap(), TempDir::new().unwrap());
         let (store, watch) = open(path.path(), options.clone()).unwrap();
         with_leases(&store).await;

@@ -1,13 +1,13 @@
-//! The state's storage through its public face.
+//! The state store, tested through its public API.
 
 mod access;
 mod applying;
 
 mod compaction;
+mod corruption;
 mod counts;
 #[cfg(debug_assertions)]
 mod crashes;
-mod damage;
 #[cfg(debug_assertions)]
 mod defragmenting;
 mod hashes;

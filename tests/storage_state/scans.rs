@@ -12,7 +12,7 @@ use chainfire::types::{
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::storage_state::support::{command, execute, open, unhurried};
+use crate::storage_state::support::{command, execute, manual_flush, open};
 
 const RULES: Rules = Rules::of_format(COMMAND_FORMAT_4);
 
@@ -86,7 +86,7 @@ fn responses(
 #[tokio::test]
 async fn a_scan_changes_no_outcome_whatever_is_written_after_it() {
     let directory = tempfile::tempdir().expect("created");
-    let (store, _fatal) = open(directory.path(), unhurried()).expect("opened");
+    let (store, _fatal) = open(directory.path(), manual_flush()).expect("opened");
     let (mut random, limits) = (StdRng::seed_from_u64(1), ApplyLimits::default());
     for round in 0..3_000 {
         let revision = store.applied().borrow().revision;
@@ -112,7 +112,7 @@ async fn a_scan_changes_no_outcome_whatever_is_written_after_it() {
 #[tokio::test]
 async fn apply_does_not_repeat_the_scans_of_the_leader() {
     let directory = tempfile::tempdir().expect("created");
-    let (store, _fatal) = open(directory.path(), unhurried()).expect("opened");
+    let (store, _fatal) = open(directory.path(), manual_flush()).expect("opened");
     for number in 0..500 {
         execute(&store, Operation::Put(put(format!("k{number}"), 1))).await;
     }

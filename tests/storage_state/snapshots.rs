@@ -1,4 +1,4 @@
-//! Snapshot files: built, kept, installed, and refused when anything is wrong with them.
+//! Building, sharing, installing and verifying snapshot files.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -11,8 +11,8 @@ use openraft::storage::RaftStateMachine;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, blank, build_snapshot, execute, hasty, install_snapshot, last_index, next_index, noise,
-    open, pairs, receive, unhurried, value,
+    apply, blank, build_snapshot, eager_flush, execute, install_snapshot, last_index, manual_flush,
+    next_index, noise, open, pairs, receive, value,
 };
 use crate::support::requests::{compact, delete, put, put_request};
 
@@ -27,7 +27,7 @@ fn names(directory: &Path) -> Vec<String> {
 }
 
 async fn with_some_data(path: &Path) -> StateStore {
-    let (store, _watch) = open(path, unhurried()).unwrap();
+    let (store, _watch) = open(path, manual_flush()).unwrap();
     for number in 0..300 {
         let request = put_request(format!("key/{number:03}"), noise(number));
         execute(&store, Operation::Put(request)).await;
@@ -37,7 +37,7 @@ async fn with_some_data(path: &Path) -> StateStore {
     store
 }
 
-/// A copy of a snapshot, changed.
+/// Returns the path of a copy of the snapshot, modified by `damage`.
 fn damaged(file: &SnapshotFile, directory: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> PathBuf {
     let mut bytes = fs::read(file.path()).unwrap();
     damage(&mut bytes);
@@ -53,7 +53,7 @@ fn refusal(path: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_snapshot_holds_the_state_and_says_what_it_is() {
+async fn a_snapshot_header_describes_its_state() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;
     let file = build_snapshot(&store).await.unwrap();
@@ -77,7 +77,7 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let store = with_some_data(from.path()).await;
     let file = build_snapshot(&store).await.unwrap();
-    let (receiver, watch) = open(to.path(), hasty()).unwrap();
+    let (receiver, watch) = open(to.path(), eager_flush()).unwrap();
     execute(&receiver, put("other", "1")).await;
     receiver.flush().await.unwrap();
     execute(&receiver, put("other", "2")).await;
@@ -93,7 +93,7 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     };
     let expected = everything(&store);
     assert!(everything(&receiver) == expected);
-    assert_eq!(value(&before, "other").unwrap(), "2", "a view from before stays what it was");
+    assert_eq!(value(&before, "other").unwrap(), "2", "an earlier view is unchanged");
     assert_eq!(before.revision(), 3);
 
     let current = build_snapshot(&receiver).await.unwrap();
@@ -101,15 +101,15 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     assert_eq!(names(&to.path().join("state")), ["2", "CURRENT"]);
     drop(before);
 
-    // Compaction and new changes go on from there.
+    // Writes continue on the installed state.
     execute(&receiver, put("key/000", "new")).await;
-    // It knew two versions of this key, which are not in the new state.
+    // The old state had two versions of this key, and the new state has none.
     execute(&receiver, put("other", "3")).await;
     let other = receiver.view().unwrap().written(b"other").unwrap();
     assert_eq!(other.map(|meta| meta.version), Some(1));
     receiver.flush().await.unwrap();
     drop(receiver);
-    let (receiver, _watch) = open(to.path(), hasty()).unwrap();
+    let (receiver, _watch) = open(to.path(), eager_flush()).unwrap();
     assert_eq!(value(&receiver.view().unwrap(), "key/000").unwrap(), "new");
     let view = receiver.view().unwrap();
     assert!(pairs(&view, &KeyRange::all(), 302) == expected[102]);
@@ -138,7 +138,7 @@ async fn a_snapshot_file_is_shared_while_it_is_in_use_and_then_removed() {
 }
 
 #[tokio::test]
-async fn damage_is_found_and_named() {
+async fn each_kind_of_corruption_gets_a_specific_error() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;
     let file = build_snapshot(&store).await.unwrap();
@@ -181,7 +181,7 @@ async fn a_snapshot_damaged_after_it_was_verified_changes_nothing() {
     let raw = fs::File::options().write(true).open(&copy).unwrap();
     raw.write_all_at(b"?", file.size_bytes() - 100).unwrap();
 
-    let (receiver, watch) = open(to.path(), unhurried()).unwrap();
+    let (receiver, watch) = open(to.path(), manual_flush()).unwrap();
     execute(&receiver, put("mine", "1")).await;
     let error = install_snapshot(&receiver, file).await.unwrap_err();
     assert!(error.to_string().contains("is corrupt"), "{error}");
@@ -202,17 +202,17 @@ async fn leftover_snapshots_are_removed_only_if_the_state_opens() {
     all.iter().for_each(|name| fs::write(snapshots.join(name), b"half").unwrap());
     let state = fs::read(&data).unwrap();
     fs::write(&data, &state[..4_000]).unwrap();
-    assert!(open(path.path(), unhurried()).is_err());
+    assert!(open(path.path(), manual_flush()).is_err());
     assert_eq!(names(&snapshots), all);
     fs::write(&data, state).unwrap();
-    drop(open(path.path(), unhurried()).unwrap());
+    drop(open(path.path(), manual_flush()).unwrap());
     assert_eq!(names(&snapshots), all[2..]);
 }
 
 #[tokio::test]
 async fn a_snapshot_file_with_a_flipped_bit_is_not_shared() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     execute(&store, put("key", "value")).await;
     let mut file = build_snapshot(&store).await.unwrap();
     let intact = fs::read(file.path()).unwrap();
@@ -225,7 +225,7 @@ async fn a_snapshot_file_with_a_flipped_bit_is_not_shared() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writing_goes_on_while_a_snapshot_is_built() {
+async fn writes_continue_while_a_snapshot_is_built() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;
     let builder = store.clone();
@@ -239,8 +239,8 @@ async fn writing_goes_on_while_a_snapshot_is_built() {
     }
     let file = building.await.unwrap();
     let (to, last) = (TempDir::new().unwrap(), last_index(&file).unwrap());
-    assert!(last >= 301, "{last}: what was applied before is in it");
-    let (receiver, _watch) = open(to.path(), unhurried()).unwrap();
+    assert!(last >= 301, "{last}: it includes all earlier entries");
+    let (receiver, _watch) = open(to.path(), manual_flush()).unwrap();
     let revision = file.header().revision;
     install_snapshot(&receiver, file).await.unwrap();
     let (received, view) = (receiver.view().unwrap(), store.view().unwrap());

@@ -1,4 +1,4 @@
-//! Snapshots that go from one database into another without a file.
+//! Snapshots that are streamed from one database into another, without a file.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ use openraft::EntryPayload;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, command, execute, log_id, noise, open, pairs, unhurried, value,
+    apply, command, execute, log_id, manual_flush, noise, open, pairs, value,
 };
 use crate::support::lmdb::lose_newest_meta_page;
 use crate::support::requests::{compact, delete, put, put_request};
@@ -46,7 +46,7 @@ pub(crate) async fn transfer(export: &Export, to: &StateStore) {
 fn store(directory: &TempDir) -> StateStore {
     // A child that another test is starting holds the directory's lock for a moment.
     let opened = std::cell::OnceCell::new();
-    wait_for("the state opens", || match open(directory.path(), unhurried()) {
+    wait_for("the state opens", || match open(directory.path(), manual_flush()) {
         Err(StorageError::DirectoryInUse { .. }) => false,
         other => opened.set(other.unwrap().0).is_ok(),
     });
@@ -127,7 +127,7 @@ async fn a_damaged_or_foreign_prefix_is_not_resumed() {
 }
 
 #[tokio::test]
-async fn a_power_cut_may_lose_any_page_of_an_unsynced_commit() {
+async fn a_power_loss_may_drop_any_page_of_an_unsynced_commit() {
     const PAGE: usize = 4_096;
     let ((_from, source, export), to) = (source().await, TempDir::new().unwrap());
     let (target, staging) = (store(&to), to.path().join("state/0"));
@@ -230,7 +230,7 @@ async fn an_export_outlasts_deletes_compaction_and_defragmentation() {
 }
 
 #[tokio::test]
-async fn an_export_fails_once_its_history_has_given_way() {
+async fn an_export_fails_once_its_history_is_compacted() {
     let (_from, source, export) = source().await;
     source.pins().release_all();
     write(&source, 1).await;

@@ -1,4 +1,4 @@
-//! openraft's own suite, over the log and the state together.
+//! openraft's test suite, run on the log and the state together.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use crate::storage_state::support::{data_dir, hasty};
+use crate::storage_state::support::{data_dir, eager_flush};
 
 struct Builder;
 
@@ -20,13 +20,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
         let log_options = LogOptions { map_bytes: 64 << 20, ..LogOptions::default() };
         let log = LogStore::open(&directory, log_options, sink.clone(), Arc::new(NoHooks)).unwrap();
         // The suite applies entries of any index.
-        let options = StateOptions { consecutive_entries: false, ..hasty() };
+        let options = StateOptions { consecutive_entries: false, ..eager_flush() };
         let state = StateStore::open(&directory, options, sink, Arc::new(NoHooks)).unwrap();
         Ok((path, log, state))
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn openraft_finds_no_fault_with_log_and_state_together() {
+async fn openrafts_suite_passes_with_the_log_and_the_state_together() {
     Suite::test_all(Builder).await.unwrap();
 }

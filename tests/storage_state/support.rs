@@ -1,4 +1,4 @@
-//! What the tests of the state share: opening one, applying commands, looking at everything.
+//! Helpers for the state tests: opening a store, applying commands and reading its contents.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,8 +20,8 @@ use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 
-/// Changes are written only when a test asks for it.
-pub(crate) fn unhurried() -> StateOptions {
+/// Options under which changes are flushed only on request.
+pub(crate) fn manual_flush() -> StateOptions {
     StateOptions {
         map_bytes: 256 << 20,
         flush_interval: Duration::from_secs(3_600),
@@ -30,12 +30,15 @@ pub(crate) fn unhurried() -> StateOptions {
     }
 }
 
-/// Changes are written at once.
-pub(crate) fn hasty() -> StateOptions {
-    StateOptions { flush_interval: Duration::ZERO, ..unhurried() }
+/// `released_log` is also compiled against earlier releases, which have only this name.
+pub(crate) use manual_flush as unhurried;
+
+/// Options under which changes are flushed immediately.
+pub(crate) fn eager_flush() -> StateOptions {
+    StateOptions { flush_interval: Duration::ZERO, ..manual_flush() }
 }
 
-/// The data directory at `path`, created when it is not there.
+/// Opens the data directory at `path`, creating it if necessary.
 pub(crate) fn data_dir(path: &Path) -> Result<DataDir, StorageError> {
     let identity = || Identity {
         cluster_id: ClusterId(1),
@@ -56,7 +59,7 @@ pub(crate) fn open(
     Ok((store, watch))
 }
 
-/// openraft's log id.
+/// Returns an openraft log ID.
 pub(crate) fn log_id(term: u64, index: u64) -> RaftLogId {
     RaftLogId::new_term_index(term, index)
 }
@@ -66,19 +69,19 @@ pub(crate) fn entry(index: u64, command: &Command) -> RaftEntry {
     entry_of(index, std::slice::from_ref(command))
 }
 
-/// An entry with commands that came together.
+/// An entry with a batch of commands.
 pub(crate) fn entry_of(index: u64, commands: &[Command]) -> RaftEntry {
     let commands: Vec<Bytes> = commands.iter().map(Command::encode).collect();
     let payload = EntryPayload::Normal(EncodedCommands(join_commands(&commands)));
     RaftEntry { log_id: log_id(1, index), payload }
 }
 
-/// An entry without one.
+/// An entry without commands.
 pub(crate) fn blank(index: u64) -> RaftEntry {
     RaftEntry { log_id: log_id(1, index), payload: EntryPayload::Blank }
 }
 
-/// A command of the cluster's own.
+/// A command of the cluster itself, without a request ID.
 pub(crate) fn command(operation: Operation) -> Command {
     Command {
         request_id: None,
@@ -103,10 +106,10 @@ pub(crate) fn next_index(store: &StateStore) -> u64 {
     store.applied().borrow().log_id.map_or(0, |applied| applied.index + 1)
 }
 
-/// Applies one operation of the cluster's own.
+/// Applies one operation as the cluster itself.
 pub(crate) async fn execute(store: &StateStore, operation: Operation) {
     let entry = entry(next_index(store), &command(operation));
-    apply(store, [entry]).await.expect("the state is well");
+    apply(store, [entry]).await.expect("the state is healthy");
 }
 
 /// Builds a snapshot as openraft does.
@@ -117,16 +120,17 @@ pub(crate) async fn build_snapshot(store: &StateStore) -> io::Result<SnapshotFil
     Ok(snapshot.snapshot)
 }
 
-/// Values that do not compress, each number's another: enough of them make several chunks.
+/// Returns an incompressible value that differs for each `number`. Enough of them fill several
+/// snapshot chunks.
 pub(crate) fn noise(number: u32) -> Vec<u8> {
     (0..4_000u32).map(|at| (at.wrapping_mul(at).wrapping_mul(number * 2 + 7) >> 5) as u8).collect()
 }
 
-/// Puts a copy of a snapshot where received ones lie in the data directory `path`.
+/// Copies a snapshot into the `incoming` folder of the data directory `path`, and verifies it.
 pub(crate) fn receive(path: &Path, from: &Path) -> SnapshotFile {
     let received = path.canonicalize().expect("a directory").join("incoming/received");
-    std::fs::copy(from, &received).expect("room for a copy");
-    SnapshotFile::open_verified(&received, ClusterId(1)).expect("a whole snapshot")
+    std::fs::copy(from, &received).expect("space for a copy");
+    SnapshotFile::open_verified(&received, ClusterId(1)).expect("an intact snapshot")
 }
 
 /// Installs a snapshot as openraft does.

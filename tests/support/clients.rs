@@ -1,5 +1,5 @@
-//! Clients that lose answers, retry, are overtaken by their own duplicates, and go silent for
-//! longer than their sessions last; and one that keeps to no rule at all.
+//! Simulated clients that lose responses, retry, have their requests duplicated and reordered, and
+//! stay idle until their sessions expire. Some also violate the protocol.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,16 +11,16 @@ use chainfire::types::{
 
 use super::generator::{Generator, Revisions};
 
-/// How many of the network's late duplicates are kept.
+/// The number of recent commands that the network may deliver again.
 const DUPLICATES_MAX: usize = 16;
 
 /// A client that follows the protocol.
 struct Client {
     id: ClientId,
-    /// The replicated time it began with.
+    /// The replicated time at which its session began.
     begun_ms: u64,
     next_sequence: u64,
-    /// Its unanswered writes, each with the time of its first try.
+    /// Its unanswered writes, each with the time of its first attempt.
     unanswered: BTreeMap<u64, (Operation, u64)>,
 }
 
@@ -41,10 +41,10 @@ impl Client {
     }
 }
 
-/// Everybody who writes, and the replicated clock.
+/// All clients, and the replicated clock.
 pub(crate) struct Clients {
     clients: Vec<Client>,
-    /// What the network may deliver once more, with the time of its first try.
+    /// The commands that the network may deliver again, each with the time of its first attempt.
     duplicates: VecDeque<(Command, u64)>,
     now_ms: u64,
 }
@@ -97,7 +97,7 @@ impl Clients {
         let now_ms = self.now_ms;
         let index = generator.below(self.clients.len() as u64) as usize;
         let client = &mut self.clients[index];
-        // A client gives up on what it could not send for too long, and calls it unknown.
+        // A client abandons a write after the retry window, and treats its outcome as unknown.
         client.unanswered.retain(|_, (_, sent_ms)| now_ms - *sent_ms <= RETRY_WINDOW_MS);
         let sequence = match client.unanswered.is_empty() || generator.chance(60) {
             true => {
@@ -121,8 +121,8 @@ impl Clients {
         command
     }
 
-    /// An answer that may get lost on its way to the client.
-    pub(crate) fn answered(
+    /// Delivers a response to its client, or randomly drops it.
+    pub(crate) fn deliver_response(
         &mut self,
         generator: &mut Generator,
         command: &Command,
@@ -139,8 +139,8 @@ impl Clients {
         }
     }
 
-    /// What the cluster proposes itself, at this moment.
-    pub(crate) fn of_the_cluster(&self, operation: Operation) -> Command {
+    /// Returns a command that the cluster itself proposes at the current time.
+    pub(crate) fn cluster_command(&self, operation: Operation) -> Command {
         self.command(None, operation)
     }
 

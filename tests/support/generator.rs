@@ -1,5 +1,6 @@
-//! Random requests that are likely to matter: few keys, so that they meet; revisions near the
-//! edges of what is readable; values large enough, at times, to fill an answer.
+//! Generates random requests that are likely to reach edge cases. There are few keys, so that
+//! requests conflict. Revisions lie near the bounds of the readable history, and some values are
+//! large enough to fill a response.
 
 use bytes::Bytes;
 use chainfire::types::{
@@ -27,12 +28,12 @@ const KEYS: [&[u8]; 13] = [
     b"z",
 ];
 
-/// The leases that there may be: few, so that each is granted again after its end.
+/// There are few lease IDs, so that each is granted again after it is revoked or expires.
 const LEASES: [LeaseId; 4] = [1, 2, 3, 4];
 
 const VALUES: [&[u8]; 6] = [b"", b"0", b"1", b"11", b"2", b"\xff"];
 
-/// The revisions of a store, between which reads are worth their while.
+/// The bounds of a store's readable history.
 #[derive(Clone, Copy)]
 pub(crate) struct Revisions {
     pub(crate) compacted: u64,
@@ -41,7 +42,7 @@ pub(crate) struct Revisions {
 
 pub(crate) struct Generator {
     rng: StdRng,
-    /// Values of which a few fill an answer; none in most histories.
+    /// Values so large that a few fill a response. Most histories have none.
     large_values: Vec<Bytes>,
 }
 
@@ -60,7 +61,7 @@ impl Generator {
         self.rng.random_range(0..bound)
     }
 
-    /// Whether something happens that happens in `percent` of cases.
+    /// Returns true with a probability of `percent` percent.
     pub(crate) fn chance(&mut self, percent: u32) -> bool {
         self.rng.random_ratio(percent, 100)
     }
@@ -77,7 +78,7 @@ impl Generator {
             88..92 => Operation::GrantLease(self.grant()),
             92..94 => Operation::RevokeLease { id: self.one_of(&LEASES) },
             94..98 => Operation::Compact(CompactRequest {
-                // Rarely far ahead, so that there is history to read.
+                // Usually compact only a few revisions, so that history remains to be read.
                 revision: match self.chance(30) {
                     true => self.revision(revisions),
                     false => revisions.compacted + self.below(4),
@@ -101,8 +102,9 @@ impl Generator {
         GrantLeaseRequest { id, ttl_seconds }
     }
 
-    /// What the leader proposes for a lease that lives until `deadline_ms`: rightly or too late.
-    pub(crate) fn care_of_lease(&mut self, id: LeaseId, deadline_ms: u64) -> Operation {
+    /// Returns a renewal or an expiry for a lease with this deadline. Some expiries have a stale
+    /// deadline.
+    pub(crate) fn renew_or_expire(&mut self, id: LeaseId, deadline_ms: u64) -> Operation {
         match self.below(10) {
             0..4 => Operation::RenewLeases { ids: vec![id, self.one_of(&LEASES)] },
             4 => Operation::ExpireLease { id, deadline_ms: deadline_ms.saturating_sub(1) },
@@ -149,7 +151,7 @@ impl Generator {
         }
     }
 
-    /// One that breaks a limit: too long, too deep, too much in all.
+    /// Returns a transaction that exceeds a limit on length, total operations, depth or bytes.
     fn oversize_txn(&mut self, revisions: Revisions) -> TxnRequest {
         let one = TxnOperation::Range(self.range(revisions));
         let wide =
@@ -248,7 +250,7 @@ impl Generator {
         Compare { range: self.key_range(), target, operator: self.one_of(&operators) }
     }
 
-    /// From a little below what is readable to a little above; 0 among them.
+    /// Returns a revision in or slightly outside the readable history. It may be 0.
     fn revision(&mut self, revisions: Revisions) -> u64 {
         let low = revisions.compacted.saturating_sub(2);
         low + self.below(revisions.current + 3 - low)

@@ -1,4 +1,4 @@
-//! Damage that LMDB does not notice.
+//! Corruption that LMDB does not detect.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

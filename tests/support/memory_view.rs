@@ -1,7 +1,7 @@
-//! A whole state in memory: what storage does with changes, without a disk.
+//! An in-memory state that applies changes as the storage does.
 //!
-//! It checks what storage relies on, and panics where a change breaks it: revisions advance by
-//! one, sub-revisions count the writes, only existing keys are deleted.
+//! It panics if a change breaks an invariant that the storage relies on: revisions advance by one,
+//! sub-revisions number the writes consecutively, and only existing keys are deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -19,7 +19,7 @@ use chainfire::types::{
     PeerAddress, Principal, Revision, SignatureKey, StagedDelete, StoreRegistry, VersionMeta,
 };
 
-/// One version of a key: what was put, or none for a tombstone.
+/// One version of a key. A tombstone has no metadata.
 type Version = (Revision, Option<VersionMeta>);
 
 /// A state in memory with its history.
@@ -29,23 +29,23 @@ pub(crate) struct MemoryView {
     pub(crate) compact_revision: u64,
     /// Each key's versions, oldest first.
     pub(crate) history: BTreeMap<Bytes, Vec<Version>>,
-    /// What each put that is remembered put.
+    /// The value of each put that is not yet compacted.
     values: BTreeMap<Revision, Bytes>,
     pub(crate) sessions: BTreeMap<ClientId, Session>,
     pub(crate) forgotten: Forgotten,
     pub(crate) signatures: BTreeMap<SignatureKey, KeptSignature>,
     pub(crate) leader_time_ms: u64,
-    /// The sessions by when they are due, of all and of each user.
+    /// The sessions ordered by due time, for all users and per user.
     by_due: BTreeSet<(u64, ClientId)>,
     by_user: BTreeMap<Principal, BTreeSet<(u64, ClientId)>>,
-    /// Bytes of the answers of each user.
+    /// The bytes of stored responses per user.
     kept_bytes: BTreeMap<Principal, u64>,
     pub(crate) members: BTreeMap<NodeId, (PeerAddress, String)>,
     pub(crate) access: Arc<AccessTables>,
     pub(crate) node_registry: Arc<StoreRegistry>,
     pub(crate) deletes: Vec<StagedDelete>,
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
-    /// The keys attached to each.
+    /// The keys that are attached to each lease.
     pub(crate) leased_keys: BTreeSet<(LeaseId, Bytes)>,
     /// How many writes the current main revision has.
     writes: u32,
@@ -81,20 +81,20 @@ impl MemoryView {
         self.apply_within(command, &ApplyLimits::default())
     }
 
-    /// The same within limits that are reached sooner.
+    /// Like `apply`, under the given limits.
     pub(crate) fn apply_within(&mut self, command: &Command, limits: &ApplyLimits) -> Applied {
         let Ok(applied) = apply_within(self, command, limits);
-        self.follow(command, &applied.changes);
+        self.commit(command, &applied.changes);
         applied
     }
 
-    /// Makes the changes of a command.
-    pub(crate) fn follow(&mut self, command: &Command, changes: &[Change]) {
-        self.change_all(changes);
+    /// Applies the changes that a command produced, and advances the replicated time.
+    pub(crate) fn commit(&mut self, command: &Command, changes: &[Change]) {
+        self.apply_changes(changes);
         self.leader_time_ms = self.leader_time_ms.max(command.leader_time_ms);
     }
 
-    /// Applies an operation that no session stands for.
+    /// Applies an operation without a request ID.
     pub(crate) fn execute(&mut self, operation: chainfire::types::Operation) -> StoredResponse {
         self.apply(&Command {
             request_id: None,
@@ -106,8 +106,8 @@ impl MemoryView {
         .response
     }
 
-    /// Makes changes.
-    pub(crate) fn change_all(&mut self, changes: &[Change]) {
+    /// Applies changes.
+    pub(crate) fn apply_changes(&mut self, changes: &[Change]) {
         for change in changes {
             self.change(change.clone());
         }
@@ -142,7 +142,7 @@ impl MemoryView {
             Change::WriteTombstone { key, revision } => self.write_tombstone(key, revision),
             Change::AdvanceDelete { revision, cursor, deleted } => {
                 let staged = self.staged(revision);
-                assert!(cursor > staged.cursor, "a step gets on");
+                assert!(cursor > staged.cursor, "a step advances the cursor");
                 (staged.cursor, staged.deleted) = (cursor, deleted);
             }
             Change::FinishDelete { revision, .. } => {
@@ -163,7 +163,7 @@ impl MemoryView {
                 self.signatures.insert(key, kept);
             }
             Change::ForgetSignature(key) => {
-                self.signatures.remove(&key).expect("a forgotten signature was remembered");
+                self.signatures.remove(&key).expect("an evicted signature existed");
             }
             Change::ExpireSession(client) => {
                 self.take_session(client).expect("an expired session existed");
@@ -184,7 +184,7 @@ impl MemoryView {
                 }
             }
             Change::RemoveLease(id) => {
-                self.leases.remove(&id).expect("a lease that ends existed");
+                self.leases.remove(&id).expect("a removed lease existed");
             }
             Change::AttachKey { lease, key } => {
                 assert!(self.leased_keys.insert((lease, key)), "a key is attached once");
@@ -197,7 +197,7 @@ impl MemoryView {
 
     fn staged(&mut self, revision: u64) -> &mut StagedDelete {
         let found = self.deletes.iter_mut().find(|staged| staged.revision == revision);
-        found.expect("a change is of a delete that is staged")
+        found.expect("the delete is staged")
     }
 
     fn write_tombstone(&mut self, key: Bytes, revision: Revision) {
@@ -206,7 +206,7 @@ impl MemoryView {
         staged.next_sub += 1;
         let versions = self.history.get_mut(&key).expect("a deleted key has versions");
         let (newest, meta) = *versions.last().expect("a key is kept while it has a version");
-        assert!(newest < revision && meta.is_some(), "what is deleted existed until then");
+        assert!(newest < revision && meta.is_some(), "a deleted key existed");
         versions.push((revision, None));
     }
 
@@ -226,7 +226,7 @@ impl MemoryView {
         let before = session.responses.insert(sequence, response).map(|kept| kept.response);
         let may_be_replaced =
             matches!(before, None | Some(Ok(OperationResponse::DeleteStaged { .. })));
-        assert!(may_be_replaced, "answered once, but for a delete that was staged");
+        assert!(may_be_replaced, "only a staged delete's response is replaced");
         session.responses = session.responses.split_off(&lowest_unanswered);
         let due = (due_ms(session.last_active_ms, session.window_ms), client);
         self.by_due.insert(due);
@@ -266,7 +266,8 @@ impl MemoryView {
         self.history.retain(|_, versions| !versions.is_empty());
     }
 
-    /// Whether every member has a record of the key, however far compaction is on its disk.
+    /// Returns whether the key counts as visited. It does if every member has a record of it,
+    /// however far compaction has progressed on that member's disk.
     fn counts(&self, versions: &[Version], at: u64) -> bool {
         let seen = versions.iter().rfind(|(revision, _)| revision.main <= at);
         versions.last().is_some_and(|(newest, _)| newest.main > at)
@@ -324,7 +325,7 @@ impl StateView for MemoryView {
     }
 
     fn value(&self, revision: Revision) -> Result<Bytes, Infallible> {
-        Ok(self.values.get(&revision).expect("a version names a put that is remembered").clone())
+        Ok(self.values.get(&revision).expect("every version has a value").clone())
     }
 
     fn session(&self, client: ClientId) -> Result<Option<Session>, Infallible> {

@@ -1,4 +1,4 @@
-//! Short ways to write requests.
+//! Shorthand constructors for requests.
 
 use bytes::Bytes;
 use chainfire::types::{
@@ -35,7 +35,7 @@ pub(crate) fn txn_delete(range: KeyRange) -> TxnOperation {
     TxnOperation::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
 }
 
-/// A transaction without compares: its operations are all done.
+/// A transaction without compares, so that all of its operations run.
 pub(crate) fn all_of(operations: Vec<TxnOperation>) -> TxnRequest {
     TxnRequest { success: operations, ..TxnRequest::default() }
 }

@@ -1,4 +1,4 @@
-//! What is compared between the machine and the model.
+//! Helpers for comparing the state machine with the model.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +9,13 @@ use chainfire::types::{KeyValue, OperationError, OperationResponse, VersionMeta}
 use super::model::State;
 use crate::support::memory_view::MemoryView;
 
-/// Whether what was applied deletes more keys than at once.
+/// Returns whether the command staged a delete.
 pub(super) fn is_staged(applied: &Applied) -> bool {
     applied.changes.iter().any(|change| matches!(change, Change::StageDelete(_)))
 }
 
-/// The answer to a delete that is staged, as a plain one's is known to be; any other as it is.
+/// Returns `expected` if `response` is a staged delete at the same revision, and `response`
+/// otherwise.
 pub(super) fn as_plain(response: &StoredResponse, expected: &StoredResponse) -> StoredResponse {
     match (response, expected) {
         (
@@ -25,7 +26,7 @@ pub(super) fn as_plain(response: &StoredResponse, expected: &StoredResponse) -> 
     }
 }
 
-/// The keys whose tombstones staged deletes owe.
+/// Returns the keys that a staged delete covers and whose tombstones are not written yet.
 pub(super) fn masked_keys(store: &MemoryView) -> Vec<Bytes> {
     let is_masked = |key: &&Bytes| {
         let (Ok(written), Ok(current)) = (store.written(key), store.current(key));
@@ -50,7 +51,8 @@ pub(super) fn pair(key: &Bytes, meta: &VersionMeta, value: Bytes) -> KeyValue {
     }
 }
 
-/// The keys that two states do not have in common: as they are after, or none if they are gone.
+/// Returns the keys that differ between two states, each with its new pair, or `None` if it was
+/// deleted.
 pub(super) fn difference(before: &State, after: &State) -> Vec<(Bytes, Option<KeyValue>)> {
     let keys: BTreeSet<_> = before.keys().chain(after.keys()).collect();
     keys.into_iter()

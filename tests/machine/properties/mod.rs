@@ -1,7 +1,7 @@
-//! Random histories of the machine against a naive model of the semantics.
+//! Random histories, compared between the state machine and a naive model.
 //!
-//! The seeds are fixed, so a run is the same everywhere; a failure names its seed and step. Set
-//! `CHAINFIRE_TEST_SEED` to explore another set of histories.
+//! The seeds are fixed, so runs are reproducible. A failure reports its seed and step. Set
+//! `CHAINFIRE_TEST_SEED` to explore other histories.
 
 mod compared;
 mod model;
@@ -31,7 +31,7 @@ const HISTORIES: u64 = 60;
 const STEPS: u64 = 500;
 const _: () = assert!(HISTORIES * STEPS >= 20_000);
 
-/// How often each thing worth checking was seen.
+/// How often each case of interest occurred.
 type Coverage = BTreeMap<String, u64>;
 
 #[test]
@@ -96,14 +96,15 @@ fn the_same_log_gives_the_same_state_on_every_member() {
                 Revisions { compacted: first.compact_revision, current: first.revision };
             let command = clients.next_command(&mut generator, revisions);
             let applied = first.apply(&command);
-            clients.answered(&mut generator, &command, &applied.response);
+            clients.deliver_response(&mut generator, &command, &applied.response);
 
-            // The other member reads the command from its log, and its sessions the long way.
+            // The second member decodes the command from its log, and looks sessions up through the
+            // default `session_lookup`.
             let read_back = Command::decode(&command.encode()).expect("what was encoded decodes");
             assert_eq!(read_back, command, "seed {seed}, step {step}");
             let Ok(replayed) = apply(&WholeSessions(&second), &read_back);
             assert_eq!(replayed, applied, "seed {seed}, step {step}: {command:?}");
-            second.follow(&command, &replayed.changes);
+            second.commit(&command, &replayed.changes);
         }
         assert_eq!(first, second, "seed {seed}");
     }
@@ -147,7 +148,7 @@ fn staged_deletes_equal_plain_ones_at_every_step() {
     }
 }
 
-/// One history, in the machine and in the model at once.
+/// One history, applied to both the state machine and the model.
 struct History {
     limits: ApplyLimits,
     /// The events of each staged delete so far.
@@ -180,29 +181,29 @@ impl History {
 
     fn run(&mut self, coverage: &mut Coverage) {
         for step in 0..STEPS {
-            let place = format!("seed {}, step {step}", self.seed);
+            let context = format!("seed {}, step {step}", self.seed);
             match self.generator.below(100) {
                 0..52 => {
                     let revisions = self.revisions();
                     let command = self.clients.next_command(&mut self.generator, revisions);
-                    self.write(&command, &place, coverage);
+                    self.write(&command, &context, coverage);
                 }
-                52..55 => self.care_for_a_lease(&place, coverage),
+                52..55 => self.renew_or_expire_lease(&context, coverage),
                 55..85 => {
                     let request = self.generator.range(self.revisions());
-                    self.read(&request, &place, coverage);
+                    self.read(&request, &context, coverage);
                 }
-                _ => self.read_txn(&place, coverage),
+                _ => self.read_txn(&context, coverage),
             }
             if !self.store.deletes.is_empty() && self.generator.chance(12) {
-                self.go_on(&place, coverage);
+                self.continue_delete(&context, coverage);
             }
             if step % 50 == 0 || (self.limits == STAGING && step % 7 == 0) {
-                self.check_whole_state(&place);
+                self.check_whole_state(&context);
             }
         }
         while !self.store.deletes.is_empty() {
-            self.go_on(&format!("seed {}, at the end", self.seed), coverage);
+            self.continue_delete(&format!("seed {}, at the end", self.seed), coverage);
         }
         self.check_whole_state(&format!("seed {}, at the end", self.seed));
     }
@@ -211,17 +212,17 @@ impl History {
         Revisions { compacted: self.model.compacted, current: self.model.revision() }
     }
 
-    /// What the leader proposes of its own accord: a lease lives on, or ends.
-    fn care_for_a_lease(&mut self, place: &str, coverage: &mut Coverage) {
+    /// Applies a lease renewal or expiry, as the leader would propose it.
+    fn renew_or_expire_lease(&mut self, context: &str, coverage: &mut Coverage) {
         if self.store.leases.is_empty() {
             return;
         }
         let index = self.generator.below(self.store.leases.len() as u64) as usize;
         let (id, lease) = self.store.leases.iter().nth(index).expect("the index is in bounds");
-        let operation = self.generator.care_of_lease(*id, lease.deadline_ms);
-        let command = self.clients.of_the_cluster(operation.clone());
+        let operation = self.generator.renew_or_expire(*id, lease.deadline_ms);
+        let command = self.clients.cluster_command(operation.clone());
         let (leases, revision) = (self.store.leases.len(), self.store.revision);
-        self.write(&command, place, coverage);
+        self.write(&command, context, coverage);
         if matches!(operation, Operation::ExpireLease { .. }) {
             let ended = self.store.leases.len() < leases;
             let with_keys = self.store.revision > revision;
@@ -233,12 +234,12 @@ impl History {
         }
     }
 
-    fn write(&mut self, command: &Command, place: &str, coverage: &mut Coverage) {
+    fn write(&mut self, command: &Command, context: &str, coverage: &mut Coverage) {
         let revisions = self.revisions();
         let sessions = self.store.sessions.len();
         let masked = masked_keys(&self.store);
         let applied = self.store.apply_within(command, &self.limits);
-        // What the store refuses for the sake of a staged delete, a plain one would not see.
+        // The model stages no deletes, so it adopts the errors that only staged deletes cause.
         let refused = match &applied.response {
             Err(OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. }) => {
                 Some(applied.response.clone())
@@ -246,19 +247,19 @@ impl History {
             _ => None,
         };
         let expected = self.model.apply_or(command, refused);
-        let told = as_plain(&applied.response, &expected);
-        assert_eq!(told, expected, "{place}: {command:?}");
+        let actual = as_plain(&applied.response, &expected);
+        assert_eq!(actual, expected, "{context}: {command:?}");
         if self.store.deletes.len() > 1 {
             count(coverage, "several staged at once");
         }
         if applied.changes.iter().any(|it| matches!(it, Change::WriteTombstone { .. })) {
-            assert!(!masked.is_empty(), "{place}");
+            assert!(!masked.is_empty(), "{context}");
             count(coverage, "put into a staged delete");
         }
-        assert_eq!(self.store.revision, self.model.revision(), "{place}: {command:?}");
-        self.check_events(&applied, revisions.current, place);
-        self.check_applied_once(command, &applied, place);
-        self.clients.answered(&mut self.generator, command, &applied.response);
+        assert_eq!(self.store.revision, self.model.revision(), "{context}: {command:?}");
+        self.check_events(&applied, revisions.current, context);
+        self.check_applied_once(command, &applied, context);
+        self.clients.deliver_response(&mut self.generator, command, &applied.response);
 
         match &applied.response {
             Ok(OperationResponse::DeleteStaged { .. }) if applied.changes.is_empty() => {
@@ -298,46 +299,46 @@ impl History {
         }
     }
 
-    /// One step of a staged delete, which changes nothing that anybody reads.
-    fn go_on(&mut self, place: &str, coverage: &mut Coverage) {
+    /// Applies one step of a staged delete, which must not change the result of any read.
+    fn continue_delete(&mut self, context: &str, coverage: &mut Coverage) {
         let index = self.generator.below(self.store.deletes.len() as u64) as usize;
-        // Now and then of one that is finished already.
+        // Occasionally target a delete that is already finished.
         let revision = self.store.deletes[index].revision - u64::from(self.generator.chance(5));
         let command =
-            self.clients.of_the_cluster(Operation::ContinueDelete { revision, keys: u64::MAX });
+            self.clients.cluster_command(Operation::ContinueDelete { revision, keys: u64::MAX });
         let applied = self.store.apply_within(&command, &self.limits);
         let decided = Some(applied.response.clone());
-        assert_eq!(self.model.apply_or(&command, decided), applied.response, "{place}");
-        self.keep_staged_events(&applied, place);
+        assert_eq!(self.model.apply_or(&command, decided), applied.response, "{context}");
+        self.collect_staged_events(&applied, context);
         for change in &applied.changes {
             if let Change::FinishDelete { revision, deleted } = change {
-                let told = self.staged_events.remove(revision).unwrap_or_default();
-                assert_eq!(told.len() as u64, *deleted, "{place}, revision {revision}");
-                let told: BTreeSet<_> = told.into_iter().map(|key| (key, None)).collect();
+                let actual = self.staged_events.remove(revision).unwrap_or_default();
+                assert_eq!(actual.len() as u64, *deleted, "{context}, revision {revision}");
+                let actual: BTreeSet<_> = actual.into_iter().map(|key| (key, None)).collect();
                 let (before, after) = (revision - 1, *revision);
                 let expected = difference(self.model.state_at(before), self.model.state_at(after));
                 let expected: BTreeSet<_> =
                     expected.into_iter().map(|(key, pair)| (key, pair.map(|_| ()))).collect();
-                assert_eq!(told, expected, "{place}, revision {revision}");
+                assert_eq!(actual, expected, "{context}, revision {revision}");
                 count(coverage, "delete finished");
             }
         }
     }
 
-    /// Gathers the events of staged deletes: numbered from 0 without a gap.
-    fn keep_staged_events(&mut self, applied: &Applied, place: &str) {
+    /// Collects the events of staged deletes, and checks that their sub-revisions count up from 0.
+    fn collect_staged_events(&mut self, applied: &Applied, context: &str) {
         for change in &applied.changes {
             if let Change::WriteTombstone { key, revision } = change {
-                let told = self.staged_events.entry(revision.main).or_default();
-                assert_eq!(revision.sub as usize, told.len(), "{place}");
-                told.push(key.clone());
+                let actual = self.staged_events.entry(revision.main).or_default();
+                assert_eq!(revision.sub as usize, actual.len(), "{context}");
+                actual.push(key.clone());
             }
         }
     }
 
-    /// The events are the difference of the two states, no more and no less.
-    fn check_events(&mut self, applied: &Applied, before: u64, place: &str) {
-        self.keep_staged_events(applied, place);
+    /// Checks that the events are exactly the difference between the two states.
+    fn check_events(&mut self, applied: &Applied, before: u64, context: &str) {
+        self.collect_staged_events(applied, context);
         if is_staged(applied) {
             return;
         }
@@ -347,7 +348,7 @@ impl History {
             .filter(|change| !matches!(change, Change::WriteTombstone { .. }))
             .cloned()
             .collect();
-        let mut told: Vec<_> = events(&plain)
+        let mut actual: Vec<_> = events(&plain)
             .map(|event| match event.kind {
                 EventKind::Put { meta, value } => {
                     (event.key.clone(), Some(pair(&event.key, &meta, value)), meta.mod_revision)
@@ -355,34 +356,34 @@ impl History {
                 EventKind::Delete { revision } => (event.key, None, revision),
             })
             .collect();
-        for (place_in_order, (_, _, revision)) in told.iter().enumerate() {
-            let sub = place_in_order as u32;
-            assert_eq!(*revision, Revision::new(self.model.revision(), sub), "{place}");
+        for (position, (_, _, revision)) in actual.iter().enumerate() {
+            let sub = position as u32;
+            assert_eq!(*revision, Revision::new(self.model.revision(), sub), "{context}");
         }
-        told.sort_by(|left, right| left.0.cmp(&right.0));
-        let told: Vec<_> = told.into_iter().map(|(key, pair, _)| (key, pair)).collect();
+        actual.sort_by(|left, right| left.0.cmp(&right.0));
+        let actual: Vec<_> = actual.into_iter().map(|(key, pair, _)| (key, pair)).collect();
         let expected =
             difference(self.model.state_at(before), self.model.state_at(self.model.revision()));
-        assert_eq!(told, expected, "{place}");
+        assert_eq!(actual, expected, "{context}");
     }
 
-    fn check_applied_once(&mut self, command: &Command, applied: &Applied, place: &str) {
+    fn check_applied_once(&mut self, command: &Command, applied: &Applied, context: &str) {
         let recorded = applied.changes.iter().any(|it| matches!(it, Change::RecordResponse { .. }));
         let Some(RequestName::Session(request_id)) = command.request_id else {
-            return assert!(!recorded, "{place}");
+            return assert!(!recorded, "{context}");
         };
         if recorded && Clients::is_honest(request_id.client) {
             let first = self.applied.insert((request_id.client, request_id.sequence));
-            assert!(first, "{place}: {request_id:?} was applied twice");
+            assert!(first, "{context}: {request_id:?} was applied twice");
         }
         if !recorded {
-            assert_eq!(applied.changes, [], "{place}");
+            assert_eq!(applied.changes, [], "{context}");
         }
     }
 
-    fn read(&self, request: &RangeRequest, place: &str, coverage: &mut Coverage) {
+    fn read(&self, request: &RangeRequest, context: &str, coverage: &mut Coverage) {
         let Ok(response) = range(&self.store, request);
-        assert_eq!(response, self.model.range(request), "{place}: {request:?}");
+        assert_eq!(response, self.model.range(request), "{context}: {request:?}");
         match response {
             Ok(response) if response.more => {
                 let by_limit = response.kvs.len() as u64 == request.limit;
@@ -395,18 +396,18 @@ impl History {
         }
     }
 
-    fn read_txn(&mut self, place: &str, coverage: &mut Coverage) {
+    fn read_txn(&mut self, context: &str, coverage: &mut Coverage) {
         let request = self.generator.read_txn(self.revisions());
         let Ok(response) = read_txn(&self.store, &request);
-        assert_eq!(response, self.model.read_txn(&request), "{place}: {request:?}");
+        assert_eq!(response, self.model.read_txn(&request), "{context}: {request:?}");
         match response {
             Ok(_) => count(coverage, "read txn"),
             Err(error) => count(coverage, &name_of(&error)),
         }
     }
 
-    /// Everything that is readable, and every session.
-    fn check_whole_state(&self, place: &str) {
+    /// Compares every readable revision and every session with the model.
+    fn check_whole_state(&self, context: &str) {
         let Revisions { compacted, current } = self.revisions();
         for revision in compacted.max(1)..=current {
             let mut found = State::new();
@@ -427,7 +428,7 @@ impl History {
                     std::ops::ControlFlow::Continue(())
                 },
             );
-            assert_eq!(found, *self.model.state_at(revision), "{place}, revision {revision}");
+            assert_eq!(found, *self.model.state_at(revision), "{context}, revision {revision}");
         }
         let remembered = self.model.sessions.iter().map(|session| {
             let responses = session.responses.iter();
@@ -449,7 +450,7 @@ impl History {
             let times = (session.last_active_ms, session.window_ms);
             (*client, (times, session.lowest_unanswered, responses.collect()))
         });
-        assert_eq!(kept.collect::<BTreeMap<_, _>>(), remembered, "{place}");
+        assert_eq!(kept.collect::<BTreeMap<_, _>>(), remembered, "{context}");
     }
 }
 

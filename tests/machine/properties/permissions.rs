@@ -1,12 +1,13 @@
-//! Nothing outside what is granted can be read or written.
+//! A user cannot read or write anything outside its permissions.
 //!
-//! Every operation, with every flag that matters, at every place of nested transactions, against
-//! many sets of grants:
+//! The tests try every operation, with every relevant flag, at every position in nested
+//! transactions, against many sets of grants. They check three properties:
 //!
-//! - it is permitted exactly when a naive model, which looks at single keys, permits it;
-//! - **non-interference**: a permitted one is answered the same in two stores that differ only in
-//!   what the user may not read, and changes nothing that the user may not write;
-//! - the state machine, asked by a command that was let in by older rules, decides the same.
+//! - An operation is permitted exactly when a naive key-by-key model permits it.
+//! - Non-interference: a permitted operation gets the same response from two stores that differ
+//!   only in keys that the user may not read. It changes no key that the user may not write.
+//! - The state machine makes the same decision for a command that was authorized at an older auth
+//!   revision.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +26,12 @@ use rand::{RngExt, SeedableRng};
 
 use crate::support::memory_view::MemoryView;
 
-/// Keys of which one lies in every gap that the ends of ranges below leave.
+/// The keys of the store. At least one lies in every interval between the bounds in `ENDS`.
 const UNIVERSE: [&str; 10] = ["B", "a", "a\0", "am", "b", "bm", "c", "cm", "d", "dm"];
-/// Where ranges begin and end.
+/// The bounds of the ranges.
 const ENDS: [&str; 5] = ["a", "a\0", "b", "c", "d"];
-/// A key that only who may read everything can read: it takes the revision of one that is left out.
+/// A key that is put in place of each hidden key, so that revisions stay the same. Only a user who
+/// may read all keys can read it.
 const FILLER: &str = "A";
 const GRANT_SETS: u64 = 24;
 const NESTING_MAX: usize = 3;
@@ -43,7 +45,7 @@ fn ranges() -> Vec<KeyRange> {
     singles.chain(open).chain(between).chain([KeyRange::all()]).collect()
 }
 
-/// One place in a transaction.
+/// A compare or an operation in a transaction.
 #[derive(Clone, Debug)]
 enum Leaf {
     Compare(Compare),
@@ -69,17 +71,17 @@ fn leaves() -> Vec<Leaf> {
         let plain = PutRequest { key: key.into(), ..PutRequest::default() };
         let new = PutRequest { value: "new".into(), ..plain.clone() };
         let kept = PutRequest { ignore_value: true, ..plain };
-        let answered = PutRequest { prev_kv: true, ..new.clone() };
+        let with_prev_kv = PutRequest { prev_kv: true, ..new.clone() };
         let leased = PutRequest { ignore_lease: true, ..new.clone() };
-        for put in [new, kept, answered, leased] {
+        for put in [new, kept, with_prev_kv, leased] {
             leaves.push(Leaf::Operation(TxnOperation::Put(put)));
         }
     }
     leaves
 }
 
-/// A transaction with the leaf at the end of `path`: at each step in the branch taken when the
-/// compares, of which there are none, hold; or in the other.
+/// Returns nested transactions with `leaf` at the end of `path`. Each element of `path` selects the
+/// success branch if true, and the failure branch otherwise.
 fn nested(leaf: &Leaf, path: &[bool]) -> TxnRequest {
     let mut txn = TxnRequest::default();
     match (path.split_first(), leaf) {
@@ -106,7 +108,7 @@ fn paths() -> Vec<Vec<bool>> {
     paths
 }
 
-/// A user `ann` whose roles grant this, and what that is key by key.
+/// The access tables with a user `ann`, and the keys that her roles let her read and write.
 struct Granted {
     tables: AccessTables,
     read: BTreeSet<&'static str>,
@@ -175,7 +177,7 @@ impl Granted {
         }
     }
 
-    /// A store with the users, in which `hidden` keys do not exist and every other has its value.
+    /// Returns a store with these access tables and every key except the `hidden` ones.
     fn store(&self, hidden: &dyn Fn(&str) -> bool) -> MemoryView {
         let mut store = MemoryView::new();
         for key in UNIVERSE {
@@ -193,7 +195,7 @@ fn value_of(key: &str) -> Bytes {
     format!("value of {key}").into()
 }
 
-/// A user's command that the door let in by older rules.
+/// Returns a command by `ann` that was authorized at an older auth revision.
 fn command(operation: Operation) -> Command {
     let client = ClientId(7);
     let request_id =
@@ -207,7 +209,7 @@ fn command(operation: Operation) -> Command {
     }
 }
 
-/// Checks one transaction. Answers whether it was permitted.
+/// Checks one transaction, and returns whether it was permitted.
 fn check(granted: &Granted, leaf: &Leaf, path: &[bool]) -> bool {
     let txn = nested(leaf, path);
     let grants = Grants::of_user(&granted.tables, "ann").expect("ann is active");
@@ -227,7 +229,7 @@ fn check(granted: &Granted, leaf: &Leaf, path: &[bool]) -> bool {
         assert_eq!(store.revision, before.revision);
         return false;
     }
-    // Whoever may delete keys is told how many there were.
+    // A user who may delete keys learns how many were deleted.
     let deletes = matches!(leaf, Leaf::Operation(TxnOperation::DeleteRange(_)));
     let other = granted
         .store(&|key| !(granted.read.contains(key) || deletes && granted.write.contains(key)));
@@ -281,9 +283,9 @@ fn an_operation_alone_is_decided_as_in_a_transaction() {
     }
 }
 
-/// The check above would be worth little if what is answered told nothing.
+/// The non-interference check would be vacuous if responses contained no data.
 #[test]
-fn what_may_be_read_is_answered() {
+fn a_permitted_read_returns_data() {
     let granted = Granted::random(0);
     let read = TxnOperation::Range(RangeRequest::new(KeyRange::all()));
     let txn = TxnRequest { success: vec![read], ..TxnRequest::default() };

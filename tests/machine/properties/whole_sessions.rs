@@ -1,4 +1,5 @@
-//! A view that answers about sessions only by the whole session, as one that is read from a disk may.
+//! A view that provides only whole sessions, as a view on disk may. It exercises the default
+//! `session_lookup`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use chainfire::types::{
 
 use crate::support::memory_view::MemoryView;
 
-/// See the module.
+/// Delegates to a `MemoryView`, except for its optimized session lookup.
 pub(crate) struct WholeSessions<'a>(pub(crate) &'a MemoryView);
 
 impl StateView for WholeSessions<'_> {

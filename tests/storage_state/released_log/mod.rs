@@ -26,23 +26,23 @@ use crate::storage_state::support::{apply, next_index, open, unhurried};
 struct Recording {
     /// The default limits, which are apply rules too. The scenario runs with smaller ones.
     limits: String,
-    steps: Vec<Step>,
+    steps: Vec<RecordedEntry>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Step {
+struct RecordedEntry {
     entry: LogEntry,
-    /// To the first command of the entry.
+    /// The response to the first command of the entry.
     response: Option<StoredResponse>,
     hash: StateHash,
 }
 
-/// A state, and what was applied to it.
+/// A state, and the entries that were applied to it.
 struct Log {
     store: StateStore,
     /// The command format that `apply_commands` writes.
     format: u8,
-    steps: Vec<Step>,
+    steps: Vec<RecordedEntry>,
     _directory: TempDir,
 }
 
@@ -54,7 +54,7 @@ impl Log {
         Self { store, format: 1, steps: Vec::new(), _directory: directory }
     }
 
-    async fn apply(&mut self, payload: LogEntryPayload) -> &Step {
+    async fn apply(&mut self, payload: LogEntryPayload) -> &RecordedEntry {
         let index = next_index(&self.store);
         let entry = LogEntry { log_id: LogId { term: 1, index }, payload };
         let response = commands(&entry).first().map(|command| {
@@ -64,7 +64,11 @@ impl Log {
                 .response
         });
         apply(&self.store, [entry_to_openraft(entry.clone()).unwrap()]).await.unwrap();
-        self.steps.push(Step { entry, response, hash: self.store.hash_at(index).unwrap() });
+        self.steps.push(RecordedEntry {
+            entry,
+            response,
+            hash: self.store.hash_at(index).unwrap(),
+        });
         self.steps.last().unwrap()
     }
 
@@ -116,7 +120,8 @@ async fn the_scenario_uses_every_command_and_refusal() {
     let refusals = || steps.iter().filter_map(|step| step.response.as_ref()?.as_ref().err());
     let of_access = refusals()
         .filter_map(|it| if let OperationError::Access(it) = it { Some(it) } else { None });
-    // No log holds these: one is for reads, and the other is refused when a request is decoded.
+    // These errors never come from a log. One is for reads, and the other is raised when a request
+    // is decoded.
     let elsewhere = [OperationError::NotReadOnly, OperationError::NestedTooDeep { max: 0 }];
     let unused = [
         missing(operations()),
@@ -172,7 +177,7 @@ async fn the_log_of_0_3_gives_the_same_responses_and_hashes() {
 #[tokio::test]
 async fn the_same_log_in_format_2_has_a_pinned_hash() {
     let mut log = Log::new();
-    for Step { entry, .. } in recorded("9167f3d").steps {
+    for RecordedEntry { entry, .. } in recorded("9167f3d").steps {
         let encoded = Vec::from_iter(commands(&entry).iter().map(|command| command.encode_in(2)));
         let payload = match encoded.is_empty() {
             true => entry.payload,

@@ -11,7 +11,7 @@ use chainfire::types::{
     PeerAddress, Permission, PermissionKind, Principal, PutRequest, SignedRequest, StartClaim,
 };
 
-use super::{Log, Step};
+use super::{Log, RecordedEntry};
 use crate::storage_state::support::{self, next_index};
 use crate::support::requests::{
     all_of, command, compact, delete, put, put_request, txn_delete, txn_put, txn_range,
@@ -33,7 +33,7 @@ pub(super) fn limits() -> ApplyLimits {
     limits
 }
 
-pub(super) async fn run() -> Vec<Step> {
+pub(super) async fn run() -> Vec<RecordedEntry> {
     let mut log = Log::new();
     bootstrap(&mut log).await;
     write(&mut log, keys()).await;

@@ -14,7 +14,7 @@ use crate::support::requests::{all_of, command, compact, delete, put, put_reques
 /// The role with which release 0.3 records `auth enable`.
 const AUTH_ENABLED: &str = "@etcd-auth-enabled";
 
-pub(super) async fn run() -> Vec<super::Step> {
+pub(super) async fn run() -> Vec<super::RecordedEntry> {
     let mut log = Log::new();
     log.format = 2;
     super::scenario::bootstrap(&mut log).await;

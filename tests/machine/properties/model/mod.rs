@@ -1,6 +1,6 @@
-//! The semantics again, as plainly as they can be written: the whole state at every revision, and
-//! every question answered by looking at all of it. It shares no code with the machine, and cares
-//! for neither time nor memory.
+//! A naive model of the state machine. It stores the whole state at every revision, and evaluates
+//! every request by scanning all of it. It shares no code with the state machine, and ignores time
+//! and memory costs.
 
 mod reads;
 mod rules;
@@ -36,9 +36,9 @@ pub(crate) struct Stored {
 /// Every key that exists at one revision.
 pub(crate) type State = BTreeMap<Bytes, Stored>;
 
-/// What is kept of one client.
+/// The session of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Remembered {
+pub(crate) struct ModelSession {
     pub(crate) client: ClientId,
     pub(crate) last_active_ms: u64,
     pub(crate) window_ms: u64,
@@ -46,18 +46,18 @@ pub(crate) struct Remembered {
     pub(crate) responses: Vec<(u64, Operation, StoredResponse)>,
 }
 
-impl Remembered {
+impl ModelSession {
     fn bytes(&self) -> u64 {
         self.responses.iter().map(|(.., response)| bytes_of(response)).sum()
     }
 }
 
 fn bytes_of(response: &StoredResponse) -> u64 {
-    let encoded = postcard::to_stdvec(response).expect("answers can be encoded");
+    let encoded = postcard::to_stdvec(response).expect("responses can be encoded");
     encoded.len() as u64 + KEPT_ANSWER_OVERHEAD_BYTES
 }
 
-/// What is known of a lease.
+/// The TTL and deadline of a lease.
 #[derive(Clone, Copy)]
 struct Lease {
     ttl_seconds: u64,
@@ -69,9 +69,9 @@ pub(crate) struct Model {
     /// The state at revision 1, 2, 3...
     history: Vec<State>,
     pub(crate) compacted: u64,
-    pub(crate) sessions: Vec<Remembered>,
+    pub(crate) sessions: Vec<ModelSession>,
     leases: BTreeMap<LeaseId, Lease>,
-    /// The last activity of each session that was forgotten.
+    /// The last activity of each expired session.
     forgotten: Vec<u64>,
     now_ms: u64,
 }
@@ -96,7 +96,8 @@ impl Model {
         &self.history[revision as usize - 1]
     }
 
-    /// Applies a command; one that is new changes nothing when its outcome is `decided`.
+    /// Applies a command. If `decided` is given, a command that is not a retry gets that response
+    /// and is not executed.
     pub(crate) fn apply_or(
         &mut self,
         command: &Command,
@@ -110,7 +111,7 @@ impl Model {
             return response;
         };
         let RequestId { client, sequence, lowest_unanswered, begun_ms, window_ms } = id;
-        let mut session = Remembered {
+        let mut session = ModelSession {
             client,
             last_active_ms: begun_ms,
             window_ms: 0,
@@ -118,7 +119,8 @@ impl Model {
             responses: Vec::new(),
         };
         match self.sessions.iter().find(|session| session.client == client) {
-            // It may be one of those, or says that it comes from the future.
+            // The client may be one whose session expired, or it claims to have begun in the
+            // future.
             None if self.forgotten.iter().any(|used_ms| *used_ms >= begun_ms)
                 || begun_ms > self.newest_begin_ms() =>
             {
@@ -128,8 +130,8 @@ impl Model {
             Some(known) => {
                 session = known.clone();
                 let mut responses = known.responses.iter();
-                if let Some((_, asked, response)) = responses.find(|(of, ..)| *of == sequence) {
-                    return match *asked == command.operation {
+                if let Some((_, original, response)) = responses.find(|(of, ..)| *of == sequence) {
+                    return match *original == command.operation {
                         true => response.clone(),
                         false => Err(OperationError::RequestIdReused),
                     };
@@ -151,7 +153,7 @@ impl Model {
         session.lowest_unanswered = lowest;
         session.window_ms = session.window_ms.max(window_ms.min(RETRY_WINDOW_MS));
         let of_others = self.sessions.iter().filter(|other| other.client != client);
-        let of_user = of_others.map(Remembered::bytes).sum::<u64>() + session.bytes();
+        let of_user = of_others.map(ModelSession::bytes).sum::<u64>() + session.bytes();
         let bytes = bytes_of(&response);
         let fits = session.bytes() + bytes <= SESSION_ANSWER_BYTES_MAX
             && of_user + bytes <= USER_ANSWER_BYTES_MAX;
@@ -297,12 +299,12 @@ impl Model {
     }
 }
 
-/// A request on its way, on a copy of the state.
+/// A request that is being evaluated on a copy of the state.
 struct Attempt<'a> {
     model: &'a Model,
     now: State,
     wrote: bool,
-    /// Bytes it may still answer.
+    /// The bytes that remain in the response budget.
     left: usize,
 }
 

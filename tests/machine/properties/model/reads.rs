@@ -1,4 +1,4 @@
-//! Reading one state.
+//! The model's range reads and compares.
 
 use std::cmp::Ordering;
 
@@ -20,7 +20,7 @@ pub(crate) fn in_range(range: &KeyRange, key: &Bytes) -> bool {
     }
 }
 
-/// A pair as it is answered.
+/// Returns a pair as it appears in a response.
 pub(super) fn pair_of(key: &Bytes, stored: &Stored) -> KeyValue {
     KeyValue {
         key: key.clone(),
@@ -32,7 +32,7 @@ pub(super) fn pair_of(key: &Bytes, stored: &Stored) -> KeyValue {
     }
 }
 
-/// What a pair counts in an answer.
+/// Returns the bytes that a pair counts towards the response limit.
 pub(super) fn cost(pair: &KeyValue) -> usize {
     pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
@@ -50,7 +50,7 @@ impl Model {
         Ok(self.state_at(requested))
     }
 
-    /// A range outside a transaction: an answer in key order is cut where its bytes end.
+    /// Reads a range outside a transaction. A response in key order is truncated at the byte limit.
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, OperationError> {
         rules::check_range(&request.range, rules::READ_KEY_BYTES)?;
         let state = match request.revision {
@@ -81,7 +81,8 @@ fn in_key_order(request: &RangeRequest) -> bool {
     request.sort.is_none_or(|sort| sort == by_key)
 }
 
-/// A range that is answered whole or not at all. Both budgets are of the same size.
+/// Reads a range that fails instead of being truncated. The limit is the same inside and outside a
+/// transaction.
 pub(super) fn read_whole(
     state: &State,
     request: &RangeRequest,
@@ -94,7 +95,7 @@ pub(super) fn read_whole(
         return Err(too_large);
     }
     if !request.count_only && !in_key_order(request) {
-        // What must be held after each key that is seen has to fit as well.
+        // The pairs that are buffered for sorting must also fit, after each scanned key.
         let by_value = request.sort.is_some_and(|sort| sort.target == SortTarget::Value);
         let seen = State::new();
         state.iter().try_fold(seen, |mut seen, (key, stored)| {
@@ -109,7 +110,7 @@ pub(super) fn read_whole(
     Ok(response)
 }
 
-/// What a request asks for, whatever its size.
+/// Returns the pairs that a request selects, ignoring the byte limit.
 fn select(state: &State, request: &RangeRequest) -> RangeResponse {
     let in_range: Vec<_> = state.iter().filter(|(key, _)| in_range(&request.range, key)).collect();
     let mut response = RangeResponse::default();

@@ -1,4 +1,4 @@
-//! What is refused whatever the state.
+//! The model's request validation, which does not depend on the state.
 
 use bytes::Bytes;
 use chainfire::types::{
@@ -79,7 +79,7 @@ pub(super) fn check_range(range: &KeyRange, key_bytes: u64) -> Checked {
     check_key(&range.range_end, key_bytes + 1)
 }
 
-/// `sums`: operations and bytes so far.
+/// `sums` accumulates the number of operations and the number of bytes.
 fn check_txn(
     request: &TxnRequest,
     depth: usize,
@@ -127,16 +127,16 @@ fn check_txn(
     Ok(())
 }
 
-/// Which branch of which transaction: the transaction by its address, the branch by a flag.
+/// Identifies a branch by the address of its transaction and by whether it is the success branch.
 type Branch = (*const TxnRequest, bool);
 
-/// One write and the branches it lies in.
+/// A write, with the branches that enclose it.
 struct Write {
     branches: Vec<Branch>,
-    what: What,
+    kind: WriteKind,
 }
 
-enum What {
+enum WriteKind {
     Put(Bytes),
     Delete(KeyRange),
 }
@@ -145,22 +145,22 @@ fn collect_writes(request: &TxnRequest, branches: &mut Vec<Branch>, writes: &mut
     for (taken, operations) in [(true, &request.success), (false, &request.failure)] {
         branches.push((std::ptr::from_ref(request), taken));
         for operation in operations {
-            let what = match operation {
+            let kind = match operation {
                 TxnOperation::Range(_) => continue,
-                TxnOperation::Put(request) => What::Put(request.key.clone()),
-                TxnOperation::DeleteRange(request) => What::Delete(request.range.clone()),
+                TxnOperation::Put(request) => WriteKind::Put(request.key.clone()),
+                TxnOperation::DeleteRange(request) => WriteKind::Delete(request.range.clone()),
                 TxnOperation::Txn(nested) => {
                     collect_writes(nested, branches, writes);
                     continue;
                 }
             };
-            writes.push(Write { branches: branches.clone(), what });
+            writes.push(Write { branches: branches.clone(), kind });
         }
         branches.pop();
     }
 }
 
-/// Compares every write with every other one that can happen together with it.
+/// Checks every pair of writes that can run together for a conflict.
 fn check_duplicates(writes: &[Write]) -> Checked {
     for (index, left) in writes.iter().enumerate() {
         for right in &writes[index + 1..] {
@@ -168,14 +168,13 @@ fn check_duplicates(writes: &[Write]) -> Checked {
                 .branches
                 .iter()
                 .any(|(transaction, taken)| right.branches.contains(&(*transaction, !taken)));
-            let meet = match (&left.what, &right.what) {
-                (What::Put(left), What::Put(right)) => left == right,
-                (What::Put(key), What::Delete(range)) | (What::Delete(range), What::Put(key)) => {
-                    in_range(range, key)
-                }
-                (What::Delete(_), What::Delete(_)) => false,
+            let overlap = match (&left.kind, &right.kind) {
+                (WriteKind::Put(left), WriteKind::Put(right)) => left == right,
+                (WriteKind::Put(key), WriteKind::Delete(range))
+                | (WriteKind::Delete(range), WriteKind::Put(key)) => in_range(range, key),
+                (WriteKind::Delete(_), WriteKind::Delete(_)) => false,
             };
-            if meet && !exclude_each_other {
+            if overlap && !exclude_each_other {
                 return Err(OperationError::DuplicateKey);
             }
         }

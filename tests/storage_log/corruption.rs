@@ -1,4 +1,5 @@
-//! Log format 2. Damaged files, full maps, newer releases: each a clear line, and nothing acknowledged lost.
+//! Log format 2 with corrupt files, a full map or a newer format. Each gives a clear error, and no
+//! acknowledged entry is lost silently.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,32 +14,32 @@ fn database(directory: &Path) -> PathBuf {
     directory.join("log").join("data.mdb")
 }
 
-/// Flips one bit in every place of the database where `pattern` is found, `offset` bytes into it.
+/// Flips one bit at `offset` in every occurrence of `pattern` in the database.
 fn flip(directory: &Path, pattern: &[u8], offset: usize) {
     let path = database(directory);
     let mut bytes = std::fs::read(&path).unwrap();
-    let places: Vec<usize> = bytes
+    let offsets: Vec<usize> = bytes
         .windows(pattern.len())
         .enumerate()
         .filter(|(_, window)| *window == pattern)
-        .map(|(place, _)| place)
+        .map(|(at, _)| at)
         .collect();
-    assert!(!places.is_empty(), "the pattern is in the file");
-    for place in places {
-        bytes[place + offset] ^= 0x10;
+    assert!(!offsets.is_empty(), "the pattern is in the file");
+    for at in offsets {
+        bytes[at + offset] ^= 0x10;
     }
     std::fs::write(&path, bytes).unwrap();
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
+async fn a_flipped_bit_in_an_entry_is_reported_with_its_index() {
     let directory = tempfile::tempdir().unwrap();
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
-    assert!(!log.reader().verify_all(&|_| false).unwrap(), "it ended when it was told to");
-    assert!(log.reader().verify_all(&|_| true).unwrap(), "it is whole");
+    assert!(!log.reader().verify_all(&|_| false).unwrap(), "the scrub stops when cancelled");
+    assert!(log.reader().verify_all(&|_| true).unwrap(), "the log is intact");
     drop(log);
     let payload = [7u64.to_be_bytes(), 31u64.to_be_bytes()].concat();
     flip(directory.path(), &payload, 3);
@@ -52,7 +53,7 @@ async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
     let message = read(&log, 20..40).await.unwrap_err().to_string();
     assert!(message.starts_with("log entry 31 in "), "{message}");
     assert!(message.contains("is corrupt: its checksum is"), "{message}");
-    assert_eq!(watch.current().unwrap().to_string(), message, "the node is told");
+    assert_eq!(watch.current().unwrap().to_string(), message, "the error is reported as fatal");
 }
 
 #[tokio::test]
@@ -73,11 +74,11 @@ async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
     assert_eq!(read(&log, 0..500).await.unwrap().len(), 500);
     let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
     assert!(message.contains("it has another page's number"), "{message}");
-    assert_eq!(watch.current().unwrap().to_string(), message, "the node is told");
+    assert_eq!(watch.current().unwrap().to_string(), message, "the error is reported as fatal");
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_last_entry_is_named_when_the_log_is_opened() {
+async fn a_flipped_bit_in_the_last_entry_is_reported_on_open() {
     let directory = tempfile::tempdir().unwrap();
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
@@ -87,9 +88,9 @@ async fn a_flipped_bit_in_the_last_entry_is_named_when_the_log_is_opened() {
     assert!(message.starts_with("log entry 49 in "), "{message}");
 }
 
-/// Each copy of the vote, damaged alone and with the other.
+/// Corrupts each copy of the vote alone, and then both.
 #[tokio::test]
-async fn one_damaged_copy_of_the_vote_is_made_good_and_two_are_named() {
+async fn one_corrupt_copy_of_the_vote_is_repaired_and_two_are_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
     let vote = chainfire::consensus::RaftVote::new_committed(0x1234_5678_9ABC, 0x77);
@@ -121,7 +122,7 @@ fn flip_in_journal(directory: &Path, segment: usize, block: usize) {
 }
 
 #[tokio::test]
-async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_read() {
+async fn corruption_that_a_read_found_is_reported_at_the_next_start() {
     let directory = tempfile::tempdir().unwrap();
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
@@ -135,14 +136,14 @@ async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_
     assert!(message.contains("log entry 31 in "), "{message}");
 }
 
-/// The tables are written only while somebody waits for it.
+/// Options under which a checkpoint happens only when something waits for it.
 const RARE_CHECKPOINTS: LogOptions = LogOptions {
     checkpoint_bytes: usize::MAX,
     checkpoint_when_idle_for: Duration::from_secs(3600),
     ..DATABASE
 };
 
-/// A directory as a crash leaves it: the journal holds three appends that the tables do not.
+/// Returns a crash image in which the journal holds three appends that the tables lack.
 async fn crashed() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let (log, _watch) = open(directory.path(), RARE_CHECKPOINTS).unwrap();
@@ -181,7 +182,7 @@ async fn journaled_writes_survive_the_loss_of_the_newest_meta_page_after_any_sta
     }
 }
 
-/// Enough of them for the empty records to fill both segments and start over.
+/// Writes enough batches for their empty journal records to fill both segments and wrap around.
 #[tokio::test]
 async fn a_batch_that_skipped_the_journal_is_reported_when_the_tables_lose_it() {
     let directory = tempfile::tempdir().unwrap();
@@ -230,8 +231,9 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_remembered() {
-    // The damaged record, the entries that are left, what is known of the loss.
+async fn entries_before_a_corrupt_journal_block_are_kept_and_the_loss_is_recorded() {
+    // Each case has the corrupt block, the number of surviving entries, and the last lost entry if
+    // it is known.
     let cases = [(1, 0, Some(log_id(7, 14))), (2, 5, Some(log_id(7, 14))), (3, 10, None)];
     for (block, kept, lost_up_to) in cases {
         let directory = crashed().await;
@@ -241,13 +243,13 @@ async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_reme
             let last = log.get_log_state().await.unwrap().last_log_id;
             assert_eq!(last.map_or(0, |last| last.index + 1), kept, "{block}, {run}");
             assert_eq!(indexes(&read(&log, 0..99).await.unwrap()), (0..kept).collect::<Vec<_>>());
-            let lost = log.lost().expect("the loss is told");
+            let lost = log.lost().expect("the loss is reported");
             let last = lost.last.as_ref().map(chainfire::consensus::log_id_to_openraft);
             assert_eq!(last, lost_up_to, "{block}, {run}");
         }
         let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         append(&log, entries(7, kept..20)).await.unwrap();
-        assert!(log.lost().is_some(), "having more entries is not having these again");
+        assert!(log.lost().is_some(), "new entries do not clear the loss");
         log.clear_loss().await.unwrap();
         assert_eq!(log.lost(), None);
         drop(log);
@@ -257,9 +259,10 @@ async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_reme
     }
 }
 
-/// A crash in the middle of a write is none; nor is an orderly end, whatever becomes of the files.
+/// A write that a crash interrupted is not a loss. After a clean shutdown, neither is a missing
+/// journal.
 #[tokio::test]
-async fn no_loss_is_told_where_nothing_is_lost() {
+async fn no_loss_is_reported_if_nothing_is_lost() {
     let directory = crashed().await;
     let path = directory.path().join("log").join("journal.0");
     let mut bytes = std::fs::read(&path).unwrap();
@@ -273,11 +276,11 @@ async fn no_loss_is_told_where_nothing_is_lost() {
     std::fs::remove_file(directory.path().join("log").join("journal.1")).unwrap();
     let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!((log.lost(), log.stats().unwrap().last_index), (None, Some(9)));
-    assert!(path.metadata().unwrap().len() > 0, "the journal is made anew");
+    assert!(path.metadata().unwrap().len() > 0, "the journal is recreated");
 }
 
 #[tokio::test]
-async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
+async fn committed_or_applied_entries_are_never_truncated() {
     for applied in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, mut watch) = open(directory.path(), DATABASE).unwrap();
@@ -297,9 +300,9 @@ async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
     }
 }
 
-/// The tables' last entries are gone, and the record beside them says that they were there.
+/// The vote files show that the log was in use, so a missing database is an error.
 #[tokio::test]
-async fn a_database_that_is_gone_beside_a_vote_is_named() {
+async fn a_missing_database_beside_a_vote_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
     log.save_vote(&chainfire::consensus::RaftVote::new(3, 1)).await.unwrap();
@@ -311,7 +314,7 @@ async fn a_database_that_is_gone_beside_a_vote_is_named() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_named() {
+async fn a_file_that_is_not_a_database_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     drop(open(directory.path(), DATABASE).unwrap());
     std::fs::write(database(directory.path()), vec![7; 100_000]).unwrap();
@@ -321,7 +324,7 @@ async fn a_file_that_is_no_database_is_named() {
 }
 
 #[tokio::test]
-async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
+async fn a_full_map_is_a_fatal_error_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let tiny = LogOptions { map_bytes: 256 << 10, ..DATABASE };
     let (mut log, mut watch) = open(directory.path(), tiny).unwrap();
@@ -334,9 +337,9 @@ async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
         }
         assert!(acknowledged.len() < 1000, "the map never filled");
     };
-    let says = "reached its limit of 262144 bytes; raise its map size and restart the node, no \
+    let expected = "reached its limit of 262144 bytes; raise its map size and restart the node, no \
                 acknowledged write is lost";
-    assert!(failure.contains(says), "{failure}");
+    assert!(failure.contains(expected), "{failure}");
     assert!(acknowledged.len() > 10, "{}", acknowledged.len());
     let fatal = watch.failed().await;
     assert!(matches!(*fatal, StorageError::MapFull { map_bytes: 262_144, .. }), "{fatal}");
@@ -359,7 +362,7 @@ async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
 async fn a_log_of_a_newer_release_is_refused_with_both_versions() {
     let directory = tempfile::tempdir().unwrap();
     drop(open(directory.path(), DATABASE).unwrap());
-    // The record of format 2, and the one a release of format 3 would write.
+    // The format record of version 2, and the one that version 3 would have.
     let record = |format: u8| {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&[1, format]);
@@ -369,9 +372,9 @@ async fn a_log_of_a_newer_release_is_refused_with_both_versions() {
     let mut bytes = std::fs::read(&path).unwrap();
     let (old, new) = (record(2), record(3));
     let mut replaced = 0;
-    for place in 0..bytes.len() - old.len() {
-        if bytes[place..].starts_with(&old) {
-            bytes[place..place + old.len()].copy_from_slice(&new);
+    for at in 0..bytes.len() - old.len() {
+        if bytes[at..].starts_with(&old) {
+            bytes[at..at + old.len()].copy_from_slice(&new);
             replaced += 1;
         }
     }

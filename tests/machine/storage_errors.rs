@@ -1,4 +1,4 @@
-//! A state that cannot be read gives no answer at all, wherever the reading breaks.
+//! A storage error at any read aborts the evaluation without a response.
 
 use std::cell::Cell;
 use std::ops::ControlFlow;
@@ -19,25 +19,25 @@ use crate::machine::store_of;
 use crate::support::memory_view::MemoryView;
 use crate::support::requests::{all_of, command, compare, put_request, sorted, txn_range};
 
-/// A view whose reads all fail from one on.
-struct BreakingView<'a> {
+/// A view whose reads all fail after the first `reads_left`.
+struct FailingView<'a> {
     inner: &'a MemoryView,
     reads_left: Cell<usize>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Broken;
+struct ReadFailed;
 
-impl BreakingView<'_> {
-    fn read(&self) -> Result<(), Broken> {
-        let left = self.reads_left.get().checked_sub(1).ok_or(Broken)?;
+impl FailingView<'_> {
+    fn read(&self) -> Result<(), ReadFailed> {
+        let left = self.reads_left.get().checked_sub(1).ok_or(ReadFailed)?;
         self.reads_left.set(left);
         Ok(())
     }
 }
 
-impl StateView for BreakingView<'_> {
-    type Error = Broken;
+impl StateView for FailingView<'_> {
+    type Error = ReadFailed;
 
     fn revision(&self) -> u64 {
         self.inner.revision
@@ -51,20 +51,20 @@ impl StateView for BreakingView<'_> {
         self.inner.staged_deletes()
     }
 
-    fn written(&self, key: &[u8]) -> Result<Option<VersionMeta>, Broken> {
+    fn written(&self, key: &[u8]) -> Result<Option<VersionMeta>, ReadFailed> {
         self.read()?;
         let Ok(found) = self.inner.written(key);
         Ok(found)
     }
 
-    /// Breaks between keys as well.
+    /// A scan can also fail between keys.
     fn scan(
         &self,
         range: &KeyRange,
         at: u64,
         visits: &Visits<'_>,
         visit: &mut VersionVisitor<'_>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), ReadFailed> {
         self.read()?;
         let mut outcome = Ok(());
         let Ok(()) = self.inner.scan(range, at, visits, &mut |key, meta| {
@@ -74,13 +74,13 @@ impl StateView for BreakingView<'_> {
         outcome
     }
 
-    fn value(&self, revision: Revision) -> Result<Bytes, Broken> {
+    fn value(&self, revision: Revision) -> Result<Bytes, ReadFailed> {
         self.read()?;
         let Ok(value) = self.inner.value(revision);
         Ok(value)
     }
 
-    fn session(&self, client: ClientId) -> Result<Option<Session>, Broken> {
+    fn session(&self, client: ClientId) -> Result<Option<Session>, ReadFailed> {
         self.read()?;
         let Ok(session) = self.inner.session(client);
         Ok(session)
@@ -95,13 +95,13 @@ impl StateView for BreakingView<'_> {
         user: Option<&Principal>,
         before_ms: u64,
         limit: usize,
-    ) -> Result<Vec<(ClientId, u64)>, Broken> {
+    ) -> Result<Vec<(ClientId, u64)>, ReadFailed> {
         self.read()?;
         let Ok(overdue) = self.inner.overdue_sessions(user, before_ms, limit);
         Ok(overdue)
     }
 
-    fn signature(&self, key: &SignatureKey) -> Result<Option<KeptSignature>, Broken> {
+    fn signature(&self, key: &SignatureKey) -> Result<Option<KeptSignature>, ReadFailed> {
         self.read()?;
         let Ok(kept) = self.inner.signature(key);
         Ok(kept)
@@ -111,7 +111,7 @@ impl StateView for BreakingView<'_> {
         self.inner.signature_totals(user)
     }
 
-    fn oldest_signatures(&self, limit: usize) -> Result<Vec<(SignatureKey, u64)>, Broken> {
+    fn oldest_signatures(&self, limit: usize) -> Result<Vec<(SignatureKey, u64)>, ReadFailed> {
         self.read()?;
         let Ok(oldest) = self.inner.oldest_signatures(limit);
         Ok(oldest)
@@ -146,21 +146,22 @@ impl StateView for BreakingView<'_> {
     }
 }
 
-/// Evaluates with 0 reads that succeed, then 1, and so on until all do; answers how many that is.
-fn reads_of<T>(
+/// Evaluates with 0 successful reads, then 1, and so on. Returns the number of reads that the
+/// evaluation needs.
+fn count_reads<T>(
     store: &MemoryView,
-    evaluate: impl Fn(&BreakingView<'_>) -> Result<T, Broken>,
+    evaluate: impl Fn(&FailingView<'_>) -> Result<T, ReadFailed>,
 ) -> usize {
     (0..1_000)
         .find(|reads| {
-            let view = BreakingView { inner: store, reads_left: Cell::new(*reads) };
+            let view = FailingView { inner: store, reads_left: Cell::new(*reads) };
             evaluate(&view).is_ok()
         })
         .expect("a thousand reads are enough")
 }
 
 #[test]
-fn a_read_that_breaks_anywhere_is_an_error_of_the_state() {
+fn a_storage_error_anywhere_in_a_read_is_propagated() {
     let store = store_of(&[("a", "1"), ("b", "2"), ("c", "3")]);
     let by_key = RangeRequest::new(KeyRange::all());
     let by_value = sorted(KeyRange::all(), SortTarget::Value, SortOrder::Descending);
@@ -168,23 +169,23 @@ fn a_read_that_breaks_anywhere_is_an_error_of_the_state() {
     let count = RangeRequest { count_only: true, ..by_key.clone() };
     let one = RangeRequest::new(KeyRange::single("a"));
     for (request, expected) in [(by_key, 7), (by_value, 7), (by_version, 7), (count, 4), (one, 2)] {
-        let reads = reads_of(&store, |view| range(view, &request));
+        let reads = count_reads(&store, |view| range(view, &request));
         assert_eq!(reads, expected, "{request:?}");
     }
     let value =
         compare(KeyRange::all(), CompareTarget::Value("0".into()), CompareOperator::Greater);
     let request = TxnRequest { compares: vec![value], ..all_of(vec![txn_range(KeyRange::all())]) };
-    assert_eq!(reads_of(&store, |view| read_txn(view, &request)), 14);
+    assert_eq!(count_reads(&store, |view| read_txn(view, &request)), 14);
 }
 
 #[test]
-fn a_command_whose_state_breaks_anywhere_has_no_outcome() {
+fn a_storage_error_anywhere_in_a_command_is_propagated() {
     let store = store_of(&[("a", "1"), ("b", "2"), ("c", "3")]);
     let put = PutRequest { prev_kv: true, ..put_request("a", "2") };
     let delete = DeleteRangeRequest { range: KeyRange::between("b", "d"), prev_kv: true };
-    // Every command looks at its session and at the oldest one. A put reads its key once.
+    // Every command reads its own session and the oldest one. A put reads its key once.
     let plain = Operation::Put(put_request("a", "2"));
-    assert_eq!(reads_of(&store, |view| apply(view, &command(1, 1, 1, 0, plain.clone()))), 3);
+    assert_eq!(count_reads(&store, |view| apply(view, &command(1, 1, 1, 0, plain.clone()))), 3);
     let operations = vec![
         TxnOperation::Put(put),
         txn_range(KeyRange::all()),
@@ -192,7 +193,8 @@ fn a_command_whose_state_breaks_anywhere_has_no_outcome() {
         txn_range(KeyRange::all()),
     ];
     let write = command(1, 1, 1, 0, Operation::Txn(all_of(operations)));
-    // A scan of n keys is n + 1 reads. Session 2, put 2, range 4 with 2 values that the put did not
-    // write, delete 3 with 2 values, range 4 with no value but the put's.
-    assert_eq!(reads_of(&store, |view| apply(view, &write)), 2 + 2 + 6 + 5 + 4);
+    // A scan of n keys takes n + 1 reads. The sessions take 2 and the put takes 2. The first range
+    // takes 4, plus 2 for the values that the put did not write. The delete takes 3, plus 2 for
+    // values. The last range takes 4, and its only value comes from the put.
+    assert_eq!(count_reads(&store, |view| apply(view, &write)), 2 + 2 + 6 + 5 + 4);
 }

@@ -1,4 +1,5 @@
-//! Damage on the disk, as the store meets it: what it refuses to open, to pass on, and to overlook.
+//! Corruption of the state on disk. The store must detect it, and must not open or copy corrupt
+//! data.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -13,30 +14,31 @@ use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    build_snapshot, data_dir, execute, hasty, install_snapshot, open, receive, unhurried, value,
+    build_snapshot, data_dir, eager_flush, execute, install_snapshot, manual_flush, open, receive,
+    value,
 };
 use crate::support::lmdb::lose_newest_meta_page;
 use crate::support::requests::put;
 
-/// A value that is found in a file.
+/// A unique value that a test can locate in a file.
 const MARK: &str = "a value that stands in no other record";
 
-/// Counts what the store tells.
+/// Counts the events that the store reports through its hooks.
 #[derive(Default)]
-struct Told {
+struct Reports {
     damage: AtomicUsize,
     snapshot_damage: AtomicUsize,
     passes: AtomicUsize,
     scrubbed_bytes: AtomicUsize,
-    /// What was told of the first damage to the state.
-    named: Mutex<String>,
+    /// The message of the first corruption that was reported for the state.
+    first_error: Mutex<String>,
 }
 
-impl StorageHooks for Told {
+impl StorageHooks for Reports {
     fn state_damaged(&self, error: &StorageError) {
-        let mut named = self.named.lock().unwrap();
-        if named.is_empty() {
-            *named = error.to_string();
+        let mut first_error = self.first_error.lock().unwrap();
+        if first_error.is_empty() {
+            *first_error = error.to_string();
         }
         self.damage.fetch_add(1, Ordering::SeqCst);
     }
@@ -54,25 +56,25 @@ impl StorageHooks for Told {
     }
 }
 
-fn open_telling(path: &Path, options: StateOptions) -> (StateStore, Arc<Told>) {
-    let told = Arc::new(Told::default());
+fn open_with_reports(path: &Path, options: StateOptions) -> (StateStore, Arc<Reports>) {
+    let reports = Arc::new(Reports::default());
     let (directory, (fatal, _)) = (data_dir(path).unwrap(), FatalSink::channel());
-    (StateStore::open(&directory, options, fatal, told.clone()).unwrap(), told)
+    (StateStore::open(&directory, options, fatal, reports.clone()).unwrap(), reports)
 }
 
 fn data(path: &Path) -> PathBuf {
     path.join("state/1/data.mdb")
 }
 
-/// Flips a bit of the bytes `marked`, wherever they stand in a file.
+/// Flips one bit in every occurrence of `marked` in a file.
 fn damage(path: &Path, marked: &[u8]) {
     let contents = fs::read(path).unwrap();
     let found = contents.windows(marked.len()).enumerate().filter(|(_, bytes)| *bytes == marked);
-    let places: Vec<u64> = found.map(|(at, _)| at as u64).collect();
-    assert!(!places.is_empty(), "it stands in {}", path.display());
+    let offsets: Vec<u64> = found.map(|(at, _)| at as u64).collect();
+    assert!(!offsets.is_empty(), "the bytes occur in {}", path.display());
     let file = fs::File::options().write(true).open(path).unwrap();
-    for place in places {
-        file.write_all_at(&[marked[0] ^ 1], place).unwrap();
+    for offset in offsets {
+        file.write_all_at(&[marked[0] ^ 1], offset).unwrap();
     }
 }
 
@@ -85,49 +87,49 @@ async fn fill(store: &StateStore) {
 }
 
 #[tokio::test]
-async fn a_file_that_is_cut_short_is_named_before_it_is_mapped() {
+async fn a_truncated_file_is_reported_before_it_is_mapped() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     fill(&store).await;
     store.shutdown();
     drop(store);
     let data = data(path.path());
-    let whole = fs::read(&data).unwrap();
+    let intact = fs::read(&data).unwrap();
     let refused = |contents: &[u8]| {
         fs::write(&data, contents).unwrap();
-        open(path.path(), unhurried()).map(|_| ()).unwrap_err().to_string()
+        open(path.path(), manual_flush()).map(|_| ()).unwrap_err().to_string()
     };
-    assert!(refused(&whole[..3 * 4_096]).contains("it is truncated"));
-    assert!(refused(&whole[..9_000]).contains("it is truncated"));
-    assert!(refused(&whole[..4_000]).contains("meta page"));
-    assert!(refused(&vec![0; whole.len()]).contains("meta page 0"));
+    assert!(refused(&intact[..3 * 4_096]).contains("it is truncated"));
+    assert!(refused(&intact[..9_000]).contains("it is truncated"));
+    assert!(refused(&intact[..4_000]).contains("meta page"));
+    assert!(refused(&vec![0; intact.len()]).contains("meta page 0"));
     assert!(refused(&[]).contains("is missing"));
-    fs::write(&data, &whole).unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    fs::write(&data, &intact).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     assert_eq!(value(&store.view().unwrap(), "marked").unwrap(), MARK);
 }
 
 #[tokio::test]
-async fn a_snapshot_passes_on_no_damage() {
+async fn a_snapshot_of_a_corrupt_state_fails() {
     let path = TempDir::new().unwrap();
-    let (store, told) = open_telling(path.path(), unhurried());
+    let (store, reports) = open_with_reports(path.path(), manual_flush());
     fill(&store).await;
     damage(&data(path.path()), MARK.as_bytes());
     let error = build_snapshot(&store).await.unwrap_err().to_string();
     assert!(error.contains("history in") && error.contains("checksum"), "{error}");
     assert_eq!(fs::read_dir(path.path().join("snapshots")).unwrap().count(), 0);
-    assert_eq!(told.damage.load(Ordering::SeqCst), 1);
+    assert_eq!(reports.damage.load(Ordering::SeqCst), 1);
     let view = store.view().unwrap();
-    let meta = view.current(b"marked").unwrap().expect("its record is right");
-    view.value(meta.mod_revision).expect_err("its value is not");
-    assert_eq!(told.damage.load(Ordering::SeqCst), 2, "every read tells");
+    let meta = view.current(b"marked").unwrap().expect("its record is intact");
+    view.value(meta.mod_revision).expect_err("its value is corrupt");
+    assert_eq!(reports.damage.load(Ordering::SeqCst), 2, "every read reports the corruption");
 }
 
 #[tokio::test]
 async fn a_defragmentation_reports_damaged_records_and_pages() {
     for is_in_a_record in [true, false] {
         let path = TempDir::new().unwrap();
-        let (store, told) = open_telling(path.path(), unhurried());
+        let (store, reports) = open_with_reports(path.path(), manual_flush());
         fill(&store).await;
         let data = data(path.path());
         if is_in_a_record {
@@ -140,7 +142,7 @@ async fn a_defragmentation_reports_damaged_records_and_pages() {
             }
         }
         let error = store.defragment().await.unwrap_err().to_string();
-        assert_eq!(*told.named.lock().unwrap(), error);
+        assert_eq!(*reports.first_error.lock().unwrap(), error);
         assert!(
             error.contains("state/1/data.mdb is corrupt") && !error.contains("aside"),
             "{error}"
@@ -151,12 +153,12 @@ async fn a_defragmentation_reports_damaged_records_and_pages() {
 #[tokio::test]
 async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
     let source_path = TempDir::new().unwrap();
-    let (source, _watch) = open(source_path.path(), unhurried()).unwrap();
+    let (source, _watch) = open(source_path.path(), manual_flush()).unwrap();
     fill(&source).await;
     let snapshot = build_snapshot(&source).await.unwrap();
     for case in ["installed", "streamed", "defragmented"] {
         let path = TempDir::new().unwrap();
-        let options = unhurried();
+        let options = manual_flush();
         let (store, _watch) = open(path.path(), options.clone()).unwrap();
         if case == "defragmented" {
             fill(&store).await;
@@ -177,29 +179,32 @@ async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
 }
 
 #[tokio::test]
-async fn the_scrub_finds_what_nobody_reads() {
+async fn the_scrub_finds_corruption_in_unread_data() {
     let path = TempDir::new().unwrap();
-    let options =
-        StateOptions { scrub_bytes_per_second: 1 << 40, scrub_pause: Duration::ZERO, ..hasty() };
-    let (store, told) = open_telling(path.path(), options);
+    let options = StateOptions {
+        scrub_bytes_per_second: 1 << 40,
+        scrub_pause: Duration::ZERO,
+        ..eager_flush()
+    };
+    let (store, reports) = open_with_reports(path.path(), options);
     fill(&store).await;
-    let passes = told.passes.load(Ordering::SeqCst);
-    wait_for("two more scrub passes", || told.passes.load(Ordering::SeqCst) > passes + 1);
-    assert!(told.scrubbed_bytes.load(Ordering::SeqCst) > MARK.len());
+    let passes = reports.passes.load(Ordering::SeqCst);
+    wait_for("two more scrub passes", || reports.passes.load(Ordering::SeqCst) > passes + 1);
+    assert!(reports.scrubbed_bytes.load(Ordering::SeqCst) > MARK.len());
 
     let snapshot = build_snapshot(&store).await.unwrap();
     let digest = snapshot.digest();
     damage(snapshot.path(), &digest);
     assert_ne!(build_snapshot(&store).await.unwrap().path(), snapshot.path());
-    assert_eq!(told.snapshot_damage.load(Ordering::SeqCst), 1);
-    assert_eq!(told.damage.load(Ordering::SeqCst), 0, "the state is right");
+    assert_eq!(reports.snapshot_damage.load(Ordering::SeqCst), 1);
+    assert_eq!(reports.damage.load(Ordering::SeqCst), 0, "the state is intact");
 
     damage(&data(path.path()), MARK.as_bytes());
-    wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
+    wait_for("the scrub reports damage", || reports.damage.load(Ordering::SeqCst) > 0);
     store.shutdown();
 }
 
-/// Where the first node of each branch page of a database says which page is below it.
+/// Returns the offset of the first child pointer in each branch page of a database.
 fn branch_pointers(contents: &[u8]) -> Vec<usize> {
     const PAGE_BYTES: usize = 4_096;
     const BRANCH: u16 = 1;
@@ -210,9 +215,9 @@ fn branch_pointers(contents: &[u8]) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn the_scrub_finds_a_branch_page_that_leads_elsewhere() {
+async fn the_scrub_finds_a_branch_page_with_a_wrong_child_pointer() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
     fill(&store).await;
     store.shutdown();
     drop(store);
@@ -228,12 +233,15 @@ async fn the_scrub_finds_a_branch_page_that_leads_elsewhere() {
     let options = StateOptions {
         scrub_bytes_per_second: 1 << 40,
         scrub_pause: Duration::ZERO,
-        ..unhurried()
+        ..manual_flush()
     };
-    let (store, told) = open_telling(path.path(), options);
-    wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
-    let named = told.named.lock().unwrap().clone();
-    assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
+    let (store, reports) = open_with_reports(path.path(), options);
+    wait_for("the scrub reports damage", || reports.damage.load(Ordering::SeqCst) > 0);
+    let first_error = reports.first_error.lock().unwrap().clone();
+    assert!(
+        first_error.contains("its page ") && first_error.contains("is damaged"),
+        "{first_error}"
+    );
     store.shutdown();
 }
 
@@ -243,7 +251,7 @@ async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {
     let half = |page: &[u8], at: usize| usize::from(u16::from_ne_bytes([page[at], page[at + 1]]));
     for flips_number in [true, false] {
         let path = TempDir::new().unwrap();
-        let (store, _watch) = open(path.path(), unhurried()).unwrap();
+        let (store, _watch) = open(path.path(), manual_flush()).unwrap();
         fill(&store).await;
         store.shutdown();
         drop(store);
@@ -258,11 +266,15 @@ async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {
         fs::write(&data, contents).unwrap();
 
         let scrub_pause = Duration::from_secs(3_600);
-        let options = StateOptions { scrub_bytes_per_second: 1 << 40, scrub_pause, ..unhurried() };
-        let (store, told) = open_telling(path.path(), options);
-        wait_for("the scrub reports damage", || told.damage.load(Ordering::SeqCst) > 0);
-        let named = told.named.lock().unwrap().clone();
-        assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
+        let options =
+            StateOptions { scrub_bytes_per_second: 1 << 40, scrub_pause, ..manual_flush() };
+        let (store, reports) = open_with_reports(path.path(), options);
+        wait_for("the scrub reports damage", || reports.damage.load(Ordering::SeqCst) > 0);
+        let first_error = reports.first_error.lock().unwrap().clone();
+        assert!(
+            first_error.contains("its page ") && first_error.contains("is damaged"),
+            "{first_error}"
+        );
         store.shutdown();
     }
 }
