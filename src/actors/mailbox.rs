@@ -4,7 +4,7 @@
 //! issues. The slot is released when the message is dropped, whether it was handled, rejected or
 //! lost with its actor.
 //!
-//! # What must stay true
+//! # Invariants
 //! - At most `limit` messages are queued. Beyond that, sending fails immediately.
 //! - While an actor restarts, its mailbox is closed and sending fails. Nothing is queued for an
 //!   actor that may not come back.

@@ -17,7 +17,7 @@
 //!
 //! `supervisor/children` lists them, and explains how to add one.
 //!
-//! # What must stay true
+//! # Invariants
 //! - An actor owns its state and the order of its work. Data that many requests need at once, such
 //!   as the consensus handle and the authorization view, is published as an immutable value and
 //!   read without a mailbox.

@@ -14,7 +14,7 @@
 //! Whatever the reason, the node's new acknowledgements still count towards a quorum, because it
 //! acknowledges an append only if its log has all earlier entries.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A reason takes effect before `distrust` returns.
 //! - A reason remains until the component that detected or repaired the fault clears it.
 //! - There is at most one reason of each kind. A later one replaces an earlier one.

@@ -9,7 +9,7 @@
 //! that it is empty too. Members also know the incarnation of each node ID, and reject a replaced
 //! directory.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node bootstraps only the cluster that its identity names. If its first start was interrupted
 //!   and the next one has another list, it must not bootstrap a second cluster with the same ID.
 //! - A node bootstraps only after every other initial member has responded, and none has a log or

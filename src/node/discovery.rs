@@ -1,7 +1,7 @@
 //! Lets all members share one configuration. With both `initial_cluster` and `join`, a node decides
 //! at each start whether it resumes, joins or bootstraps.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node does not bootstrap while a node named in `join` reports data.
 //! - A data directory is deleted only if it has no log entry and no vote. That of a removed member
 //!   is moved aside instead.

@@ -1,7 +1,7 @@
 //! The lifecycle of a node within one process: it runs, is repaired as often as necessary, and
 //! stops.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A repair starts only if the embedder does not hold the handles, which keep the data directory
 //!   open.
 //! - After a repair the node listens on the same ports.

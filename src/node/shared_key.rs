@@ -3,7 +3,7 @@
 //! A node requests it from the other members. Only the first initial member of a new or restored
 //! cluster generates a key, and only if no other member provides one.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A key is accepted only over verified TLS, unless the network is trusted.
 //! - A node that has run never generates or replaces a key.
 

@@ -1,6 +1,6 @@
 //! The background work of one owner.
 //!
-//! # What must stay true
+//! # Invariants
 //! - After each start of the owner, only the first failure is reported, and only once.
 //! - Nothing that was started before [`Tasks::cancel`] fails the owner after it.
 //! - After [`Tasks::stop`], no task runs and none starts. Threads are joined by the code that

@@ -4,7 +4,7 @@
 //! [`NodeMetrics`], which owns a recorder, and passes it to its components. The `metrics` macros
 //! record nothing without it.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Every metric is in [`catalogue`] with a description, and its name ends in its unit or in
 //!   `_total`.
 //! - A label has few values, such as a method, a result or a peer ID. It is never a key or a client

@@ -1,7 +1,7 @@
 //! The request rates and latencies of the last hour, which the node keeps so that they are
 //! available without Prometheus.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A request costs one atomic addition. Its bucket's upper bound is at most 25% above its
 //!   duration.
 //! - Memory is bounded to [`RATE_STEPS_MAX`] samples.

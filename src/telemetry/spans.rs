@@ -4,7 +4,7 @@
 //! OpenTelemetry's libraries are not used. The spans of one write have the same trace ID on every
 //! node, because it is derived from the write's request ID.
 //!
-//! # What must stay true
+//! # Invariants
 //! A request never waits for the collector. Spans that the collector does not accept in time are
 //! dropped.
 

@@ -15,7 +15,7 @@ use crate::cluster::slow_links::behind_proxies;
 /// Overwrites one key with random values, `bytes` in total.
 async fn overwrite(cluster: &Cluster, bytes: usize) {
     let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
-    let mut value = vec![0; 64 << 10];
+    let mut value = vec![0; 256 << 10];
     for _ in 0..bytes / value.len() {
         random.fill_bytes(&mut value);
         client.put("key", value.clone()).await.expect("compaction frees space");

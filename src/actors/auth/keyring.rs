@@ -8,7 +8,7 @@
 //! hold the cluster key but are not members yet. They may join, read the status and the member
 //! list, remove a member without force, and recover root's access.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Secrets leave this file only as derived keys.
 //! - Looking up an inactive access key takes as long as looking up an active one (see
 //!   [`KeyCache`]).

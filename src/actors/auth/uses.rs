@@ -1,6 +1,6 @@
 //! Records the day on which each access key was last used, so that unused ones can be found.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A request never waits for the record. It costs one lookup in the view, because only the first
 //!   uses of a day are collected.
 //! - If a use could not be recorded, the next request collects it again.

@@ -1,6 +1,6 @@
 //! An immutable view of the users, roles and access keys at one revision.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A view never changes. Take a new one for each request.
 //! - The permissions of a set of roles are merged once, on first use, for all users with those
 //!   roles. So a request costs one lookup, and a change to ten thousand users merges nothing.

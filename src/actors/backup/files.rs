@@ -1,6 +1,6 @@
 //! The backup files of one node. Everything here blocks.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A file gets its name `NODE-DATE.snap` only when it is complete, verified and synced.
 //! - `.NODE-pending` exists from before a backup is taken until the command has accepted it.
 //! - Files of other nodes and other programs in the directory are left alone.

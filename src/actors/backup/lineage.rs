@@ -1,6 +1,6 @@
 //! Decides which backups the store descends from, which is the latest, and which expire. Pure.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A backup expires only if it is proven to be an earlier state of this store. The cluster ID is
 //!   no proof, because the same member list bootstraps the same ID again after all data was lost.
 //! - Backups are ordered by their log index. Their dates depend on a clock that may jump.

@@ -11,7 +11,7 @@
 //! `status` (whether it is still a member), `reports` (the status of each member), `peer_check`
 //! (which peers may send requests).
 //!
-//! # What must stay true
+//! # Invariants
 //! - Only the leader drives joins. It records each step in the replicated state before the next one
 //!   begins, so a new leader resumes where the last one stopped.
 //! - Membership changes run one at a time, each on the membership on which it was decided.

@@ -4,7 +4,7 @@
 //! Both resume after an interruption or a restart. An offer of another snapshot replaces the
 //! current one.
 //!
-//! # What must stay true
+//! # Invariants
 //! - One request is handled at a time, in a task outside the mailbox. Others are rejected as busy.
 //! - A snapshot is rejected and deleted as soon as it is known to be invalid or too large.
 //! - A vote older than this node's is rejected before openraft sees the snapshot, because it would

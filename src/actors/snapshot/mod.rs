@@ -12,7 +12,7 @@
 //! source), `transfer` (the source's side, which sends with `actors/transfer`), `apply` and `parts`
 //! (the target's side), `export` (snapshot files for clients and backups).
 //!
-//! # What must stay true
+//! # Invariants
 //! - A transfer is identified by the ID of its export, or the digest of its file. The target keeps
 //!   what it has received, and a source that still has the snapshot open resumes it, even under
 //!   another leader.

@@ -3,7 +3,7 @@
 //! Each seeding is one task, identified by its join and its target. A repeated request only returns
 //! its progress, so a new leader takes over simply by polling. The final report is returned once.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The leader's latest request determines the vote and the purged index.
 //! - Every seeding terminates. It fails if the target makes no progress, or if the leader stops
 //!   polling.

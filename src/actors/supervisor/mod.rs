@@ -7,7 +7,7 @@
 //! to be good.
 //! [`ExitReason`]: it starts again from what is on the disk, the only state known to be good.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A child's tasks are cancelled after the child has stopped, and before its successor starts.
 //! - Children are stopped in order, each with a timeout. ractor alone would kill them.
 

@@ -6,7 +6,7 @@
 //!                              ready watches --> Watcher::next: pulls their events
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - The hub dispatches each revision once, in order. A watch is marked with a revision before
 //!   `seen` advances to it. Both happen under one lock, as does the end of catching up, so no event
 //!   is missed or delivered twice.

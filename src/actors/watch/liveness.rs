@@ -5,7 +5,7 @@
 //! this node has applied the committed entries. One barrier at a time serves all streams, and it
 //! writes nothing.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A failover that takes less than [`CONFIRM_MAX`] is not a fault.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
 //! - [`StreamFault::Stopping`] is final.

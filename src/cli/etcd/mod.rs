@@ -4,7 +4,7 @@
 //!   sources (arguments, ETCD_*, YAML) -> flags (honour, ignore or refuse) -> config -> node::run
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - A flag about security or durability is honoured or refused, unless it only weakens them.
 
 mod advice;

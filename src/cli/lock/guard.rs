@@ -7,7 +7,7 @@
 //! The guard is this program under another name. It has its own process group, so signals that stop
 //! or kill the holder's job do not reach it. It exits with the command's exit code.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The command's tree is killed when the pipe closes, or when the last deadline passes.
 //! - The tree is stopped while the holder is, since a stopped holder cannot see its key deleted.
 

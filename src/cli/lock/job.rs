@@ -3,7 +3,7 @@
 //! At a terminal the command stays in the holder's process group, so prompts, pipelines and job control
 //! work as they do without a lock. Elsewhere it gets a group of its own.
 //!
-//! # What must stay true
+//! # Invariants
 //! - If the lock is lost or a signal arrives, the command's process tree is gone before the lock is
 //!   released.
 //! - If the command exits by itself, its background processes keep running.

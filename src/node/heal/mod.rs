@@ -4,7 +4,7 @@
 //! locked. A healthy peer's snapshot becomes the next epoch of the state, the log is kept, and the
 //! node restarts with both ([ADR 0012](../../../docs/adr/0012-reseeding.md)).
 //!
-//! # What must stay true
+//! # Invariants
 //! - During the repair the node serves no data, does not vote and exports nothing. Only metrics and
 //!   probes respond, and they report the reason.
 //! - The snapshot comes from a trusted member, and ends at or after the first entry in this node's

@@ -7,7 +7,7 @@
 //!   ports bound        locked, open    actors run         peers served
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - Listeners are bound first, so that the node advertises real addresses, and are served last.
 //! - A node whose data directory may be a copy checks for the original before it joins consensus.
 //!

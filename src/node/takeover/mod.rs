@@ -6,7 +6,7 @@
 //!      +----------------+---------------------+--> another member serves: fence, start empty
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - A member counts towards the majority only after its conversion has succeeded, so bad data is
 //!   detected while a rollback to etcd is still possible.
 //! - The new cluster has etcd's voters, so only a majority of them acknowledges a write.

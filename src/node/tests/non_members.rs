@@ -1,7 +1,6 @@
 //! Tests of a peer that has the cluster key but is not a member.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
@@ -41,7 +40,7 @@ async fn a_non_member_may_only_query_its_membership_status() {
     let PeerCallError::Request(RequestError::Unavailable { reason }) = refused else {
         panic!("{refused}")
     };
-    assert!(reason.contains("node 99 is no member"), "{reason}");
+    assert!(reason.contains("node 99 is not a member"), "{reason}");
     let request = ClusterRequest::MembershipStatus { node_id: 99 };
     let response = peer.cluster(request, WAIT_MAX).await.expect("answered");
     assert_eq!(response, ClusterResponse::MembershipStatus(MembershipStatus::Removed));

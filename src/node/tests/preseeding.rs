@@ -1,7 +1,6 @@
 //! Tests of seeding nodes that are not members yet, on whole nodes in one process.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::mpsc;

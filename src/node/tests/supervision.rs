@@ -1,7 +1,6 @@
 //! Tests of the supervision of actors, on whole nodes.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@
 //! membership, and is where the member last responded. They differ between `member update` and the
 //! member's restart.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The fallback changes only if the member does not respond there, and only to an address where
 //!   it does respond. So no update, not even to a wrong address, cuts off a running member.
 //! - The fallback is set before the listed address, which may be the one in use, is replaced.

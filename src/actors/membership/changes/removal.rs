@@ -1,6 +1,6 @@
 //! Removes or replaces a member.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A removal is recorded in the replicated state before it begins, so that the next leader
 //!   completes it. A replacement is a single joint change, which the next leader also completes.
 //! - Before each step, the leader checks that a majority of the remaining members is alive. No

@@ -1,7 +1,7 @@
 //! The leader's handling of membership requests: joins, promotions, demotions, address changes and
 //! leadership transfers.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Every decision uses the membership as of a round that confirmed leadership. The change is
 //!   rejected if the membership has changed since.
 

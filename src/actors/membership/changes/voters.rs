@@ -1,6 +1,6 @@
 //! Changes the voter set, and checks the preconditions for doing so.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Each change applies to the membership on which it was decided. It is rejected if another
 //!   change came first.
 //! - No change leaves the voters without a live majority, unless an operator forces it.

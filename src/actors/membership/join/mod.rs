@@ -16,7 +16,7 @@
 //! outcome is recorded in the replicated state before the next step begins, so a new leader or a
 //! restarted actor resumes the join where it stopped.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A join runs one step at a time. Cancelling the join cancels its step.
 //! - Steps that change the membership are queued with the other [`Changes`].
 

@@ -8,7 +8,7 @@
 //! any of them, on a lasting failure or when cancelled -> undo -> failed | cancelled
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node becomes a learner only when it holds a snapshot that the leader's log continues.
 //! - The log is held from before the snapshot is exported until the node is a learner. From then
 //!   on, log retention accounts for it like any other follower.

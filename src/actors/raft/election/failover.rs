@@ -16,7 +16,7 @@
 //! the leader, and otherwise expires the lease as well. A leader that requests votes is no longer
 //! leading: it restarted faster than the others could notice.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Nothing here decides who leads; only votes do. openraft grants one vote per term, and persists
 //!   it before responding. Each read checks with a quorum and relies on no lease. So a wrong guess
 //!   costs a term at worst, never a write or a read (ADR 0018).

@@ -5,7 +5,7 @@
 //! message. A follower therefore measures the mean and the deviation of the pause between its
 //! leader's messages, and waits for a few such pauses.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The timeout is at least the value drawn from the configured range, and at most
 //!   [`Timings::limit_max`].
 //! - A pause longer than that maximum is an outage, and does not affect the measurement.

@@ -5,7 +5,7 @@
 //! snapshot. A node that receives a snapshot compares it with the members' hashes at its last
 //! index.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Only states at the same index are compared. A lagging member is queried again, and one that
 //!   lags too far is left for the next round.
 //! - If the responses have no majority, no member is notified, because the correct state cannot be

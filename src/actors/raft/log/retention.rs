@@ -5,7 +5,7 @@
 //! margin, until every follower has them and no join or archive needs them. When the log reaches
 //! its size limit, it is purged even if followers or joins still need the entries.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Purging needs no disk space.
 //! - Never purge past the last entry that the state has flushed, because later entries are replayed
 //!   after a crash.

@@ -1,6 +1,6 @@
 //! Reads and changes openraft's membership, in Chainfire's own types.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Each change names the membership on which it was decided, and is rejected if that has changed.
 //! - A change with an unknown outcome is never treated as failed. Only the membership shows whether
 //!   it happened.

@@ -10,7 +10,7 @@
 //! fallback for the rare case that the votes are inconclusive: a node that must not vote does not
 //! report its last vote, but still responds to heartbeats.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node reports its vote for a candidate no later than that candidate can learn of it.
 //! - The voters are those of the last membership entry in this node's log, committed or not.
 

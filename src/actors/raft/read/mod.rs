@@ -4,7 +4,7 @@
 //! Once this node has applied that entry, its state reflects every write acknowledged before the
 //! read began.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A round serves only requests that arrived **before it started**. Later ones wait for the next
 //!   round.
 //! - Freshness never depends on a clock, so a paused leader cannot serve stale data.

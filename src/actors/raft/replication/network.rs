@@ -1,7 +1,7 @@
 //! Implements openraft's requests to peers. Each request is converted and sent over one of the
 //! peer's lanes, and its response is converted back.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Every request has its own timeout. openraft sets none for a full snapshot, and its timeout for
 //!   appends ignores latency. Ours follows the measured round-trip time.
 //! - Heartbeats and votes use the control lane, entries the append lane, and snapshots the snapshot

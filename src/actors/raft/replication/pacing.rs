@@ -6,7 +6,7 @@
 //! - A *spare* follower acknowledged entries that were already committed, so the quorum did not
 //!   need it. Its next append is delayed to batch more entries ([`SPARE_DELAY`], ADR 0038).
 //!
-//! # What must stay true
+//! # Invariants
 //! - Only the timing of an append is decided here. Consensus alone decides what is committed.
 //! - A notice is never lost. It is either sent or superseded by a later request.
 //! - A follower is spare for one append. As soon as the quorum needs it again, it gets entries

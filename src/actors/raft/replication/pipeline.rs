@@ -5,7 +5,7 @@
 //! would cost each write two round trips, because the message that commits the previous write is an
 //! append as well. So further appends are sent at short intervals while the first is in flight.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Requests are sent in order, and their responses are returned in that order. They usually
 //!   arrive in order, but two that wait for a connection to open may not. A follower rejects an
 //!   append that overtook another, and the caller must not treat that as the follower's fault. Only

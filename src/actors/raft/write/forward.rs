@@ -1,6 +1,6 @@
 //! Forwards a follower's writes to the leader, small ones in [batches](super::batches).
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node has applied a write before it acknowledges it, so its serializable reads, new watches and
 //!   permission checks see the write. The exception is a node that lags by more than [`FOLLOW_MAX`].
 //! - Each write keeps its own request ID, deadline and outcome. A caller that gives up affects no

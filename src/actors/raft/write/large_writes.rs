@@ -6,7 +6,7 @@
 //! retries. So a large write continues when its caller gives up, and the next attempt waits for its
 //! outcome.
 //!
-//! # What must stay true
+//! # Invariants
 //! - An attempt joins another only if both its request ID and its content match. A request ID that
 //!   is reused for other content goes to the state machine, which rejects it.
 //! - Only writes of a client session are joined. A replayed signed request must be reported as

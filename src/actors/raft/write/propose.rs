@@ -1,6 +1,6 @@
 //! Takes a write to the leader and into the log, and returns its response.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A write is reported as not applied only if that is certain. Once a command may be in any log,
 //!   the response is either the state machine's or [`RequestError::OutcomeUnknown`].
 //! - A write is forwarded at most once. A node that receives a forwarded write never forwards it

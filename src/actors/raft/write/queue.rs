@@ -8,7 +8,7 @@
 //! Commands that are submitted together share a log entry, which saves work for consensus, the disk
 //! and the followers. A command that may be slow to apply gets its own entry.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Callers may give up while their commands are in flight, so commands have their own bound,
 //!   [`IN_FLIGHT_BYTES_MAX`]. It applies from queueing until consensus reports their outcome.
 //! - A command that the queue rejects is in no log.

@@ -5,7 +5,7 @@
 //! etcd, so all three sources are read in the same way. Every other import is `plain`, and starts
 //! with a warning.
 //!
-//! # What must stay true
+//! # Invariants
 //! - etcd is only read.
 //! - Nothing is written unless all data is within the target's limits.
 //! - A key keeps its lease ID from etcd, so clients can continue to renew their leases.

@@ -114,7 +114,7 @@ pub async fn replace_machine(c: &mut Cluster, slot: usize) {
         c.wait(100).await;
     }
     let tail = c.log_tail(slot, 3);
-    c.surprise(format!("join of {name} in place of {old} took more than 40 s: {tail}"));
+    c.surprise(format!("join of {name} in place of {old} took more than 70 s: {tail}"));
 }
 
 pub async fn has_role(c: &Cluster, name: &str, role: MemberRole) -> bool {

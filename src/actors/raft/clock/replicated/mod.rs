@@ -11,7 +11,7 @@
 //!   follower:     the applied time
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - A node's own clock counts only while the node leads. A new leader starts from the applied time
 //!   at the moment when it becomes the leader.
 //! - Time that was not counted when it passed is never counted. The clock does not catch up, so
