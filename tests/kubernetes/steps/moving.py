@@ -19,6 +19,7 @@ def move(scenario: Scenario) -> str:
     chainfire = scenario.store.chainfire
     if not chainfire:
         raise NotApplicableError("requires --store chainfire")
+    replace_controllers(scenario)
     maps = scenario.api.create_namespace("move") + "/configmaps"
     in_parallel(lambda n: scenario.api.create(maps, f"before-{n}"), range(OBJECTS))
     with workload.Informer(scenario.api, maps) as informer:
@@ -27,6 +28,19 @@ def move(scenario: Scenario) -> str:
         with switching(scenario, informer, "chainfire", chainfire, 30) as target:
             arrive(scenario, target)
     return f"to etcd and back; {OBJECTS} resource versions kept, and the controllers went on"
+
+
+def replace_controllers(scenario: Scenario) -> None:
+    """After the earlier restarts of the API server, they would take up to a minute to reconnect."""
+    api, leases = scenario.api, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+    for controller in scenario.controllers:
+        controller.check_alive()
+        controller.stop()
+    for name in ("kube-controller-manager", "kube-scheduler"):
+        api.status_of("DELETE", f"{leases}/{name}")
+    scenario.controllers = api.start_controllers()
+    # A controller manager that is still starting exits when its API server stops.
+    workload.deploy(api, "before-move", 1)
 
 
 @contextlib.contextmanager
