@@ -3,13 +3,20 @@
 # shellcheck source=tests/harness/harness.sh
 . tests/harness/harness.sh
 
-# Builds the checkout and sets CHAINFIRE_BIN, unless it is set.
+# Builds the checkout and sets CHAINFIRE_BIN, unless it is set. The steps of one run share a copy of one build,
+# so that they neither wait for Cargo's lock again nor see the file being replaced.
 need_binary() {
     if [ -z "${CHAINFIRE_BIN:-}" ]; then
         need cc
-        # With the examples, dependencies have the features that `cargo test` gives them, so its build is reused.
-        cargo build --locked --bins --examples
-        CHAINFIRE_BIN="$(target_directory)/debug/chainfire"
+        CHAINFIRE_BIN="${CI_RUN:-${scratch:?}}/chainfire"
+        {
+            flock 9
+            if [ ! -e "$CHAINFIRE_BIN" ]; then
+                # With the examples, dependencies have the features that `cargo test` gives them, so its build is reused.
+                cargo build --locked --bins --examples 9>&-
+                cp "$(target_directory)/debug/chainfire" "$CHAINFIRE_BIN"
+            fi
+        } 9>"$CHAINFIRE_BIN.lock"
     fi
     echo "testing $CHAINFIRE_BIN"
 }

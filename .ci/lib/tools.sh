@@ -33,6 +33,7 @@ need() {
         kubectl) cached from_conda kubernetes-client 1.34.3 ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
+        lychee) cached from_conda "$tool" 0.23.0 ;;
         mdbook) cached from_conda_or_cargo "$tool" 0.5.2 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
         node-etcd3) node_library etcd3@1.1.2 ;;

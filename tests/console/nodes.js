@@ -15,7 +15,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 const LAUNCHER = fileURLToPath(
-  new URL("../support/launch.py", import.meta.url),
+  new URL("../harness/launch", import.meta.url),
 );
 
 export class Nodes {
