@@ -34,7 +34,7 @@ def changed_flags(cluster):
     for member in cluster.members:
         shutil.rmtree(member.data)
     if cluster.is_chainfire:
-        a.start(initial_cluster_token="mistyped").wait_logged("every founder")
+        a.start(initial_cluster_token="mistyped").wait_logged("every initial member")
         a.server.stop()
     cluster.start(initial_cluster_token="two")
     expect(b.listed()["b"]["ID"] != before["b"]["ID"], "the token does not change the IDs")

@@ -45,8 +45,13 @@ const LAYERS: &[(u8, &[&str])] = &[
 ];
 
 /// Pairs of modules in one layer, where the second may import the first.
-const BELOW: &[(&str, &str)] =
-    &[("access", "machine"), ("auth", "net"), ("failpoint", "types"), ("runtime", "failpoint")];
+const BELOW: &[(&str, &str)] = &[
+    ("access", "machine"),
+    ("auth", "net"),
+    ("clock", "wait"),
+    ("failpoint", "types"),
+    ("runtime", "failpoint"),
+];
 
 /// The file that re-exports released names from the higher module to which they have moved.
 const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");

@@ -66,7 +66,7 @@ def bad_directories(cluster):
         (lambda: os.truncate(wal, value), "the WAL is damaged after entry"),
         (lambda: overwrite(wal, end, frame), "of an unknown type"),
         (lambda: overwrite(snap, 100, b"!"), f"{snap.name}: it is damaged"),
-        ((member.data / "log").mkdir, "log is in the way"),
+        ((member.data / "log").mkdir, "log already exists"),
     ):
         damage()
         expect_refused(cluster, member, saying)

@@ -120,7 +120,7 @@ where
         match (text.parse(), text.parse()) {
             (Ok(number), _) if begins => Ok(Number(number)),
             (_, Ok(number)) if begins => self.visit_f64(number),
-            _ => Err(E::custom("this string is not a valid integer")),
+            _ => Err(E::custom("this string is not a whole number in the permitted range")),
         }
     }
 
