@@ -47,7 +47,7 @@ async fn a_connection_beyond_the_limit_gets_an_error_message() {
     let first = soon(server.client().tls(authority.client()).connect()).await.expect("connected");
     let second = soon(server.client().tls(authority.client()).connect()).await;
     let second = second.expect_err("one too many").to_string();
-    assert!(second.contains("has 1 connections to the node"), "{second}");
+    assert!(second.contains("limit of 1 connections to the node"), "{second}");
     server.wait_for_refusal("client", "full").await;
     drop(first);
     eventually("the connection slot is free", async || {
