@@ -30,7 +30,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not trust what it holds ({{ $labels.reason }})."
+          summary: "{{ $labels.instance }} has an untrusted state ({{ $labels.reason }})."
           action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfireuntrusted
 
@@ -40,7 +40,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} found that members' states differ, and no majority holds one of them."
+          summary: "{{ $labels.instance }} found that members' states differ, and no majority agrees."
           action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfirestatesdiffer
 

@@ -119,7 +119,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a, reason: state_damaged}
             exp_annotations:
-              summary: a does not trust what it holds (state_damaged).
+              summary: a has an untrusted state (state_damaged).
               action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfireuntrusted
 
@@ -177,7 +177,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
-              summary: a found that members' states differ, and no majority holds one of them.
+              summary: a found that members' states differ, and no majority agrees.
               action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfirestatesdiffer
 

@@ -39,7 +39,7 @@ pub enum ExitReason {
     #[error("the join failed: {0}; the received data is discarded, restart the node to retry")]
     JoinFailed(String),
     /// The node's state is untrusted. After a restart, it heals from its peers.
-    #[error("this node does not trust its state: {0}; it repairs itself from its peers")]
+    #[error("this node's state is untrusted: {0}; it repairs itself from its peers")]
     Distrusted(String),
     /// The node was given another cluster's key file.
     #[error(

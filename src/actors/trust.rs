@@ -90,7 +90,7 @@ impl Trust {
             true
         });
         if changed {
-            tracing::error!(%reason, "this node does not trust what it holds");
+            tracing::error!(%reason, "the local state is untrusted");
         }
     }
 
@@ -146,7 +146,7 @@ impl Trust {
     fn refusal(&self) -> RequestError {
         RequestError::Unavailable {
             reason: format!(
-                "this node does not trust its state and is repairing itself; use another ({})",
+                "this node's state is untrusted and is being repaired; use another node ({})",
                 self.describe()
             ),
         }

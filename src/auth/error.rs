@@ -49,7 +49,7 @@ pub enum AuthError {
     /// The request's date is too far from the node's clock.
     #[error(
         "the request is dated {dated}, {skew_seconds} s {side} this node's clock ({now}); at most \
-         {max_seconds} s are allowed: set the clock"
+         {max_seconds} s are allowed: correct the clock"
     )]
     RequestTimeTooSkewed {
         /// The date of the request.

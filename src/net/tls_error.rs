@@ -34,7 +34,8 @@ pub enum TlsError {
     },
     /// The other end's certificate has expired or is not valid yet.
     #[error(
-        "the other end's certificate has expired or is not valid yet; renew it, or set the clock"
+        "the other end's certificate has expired or is not valid yet; renew it, or correct the \
+         clock"
     )]
     Expired,
     /// The other end requires a client certificate, and we offered none.

@@ -82,7 +82,7 @@ impl Claiming {
             self.fatal.report(Arc::new(error));
             return;
         }
-        tracing::info!(start = claim.counter, "the cluster knows this start of the node");
+        tracing::info!(start = claim.counter, "the cluster has confirmed this node's identity");
         self.trust.regain(Distrust::Unclaimed.name());
         if self.log.lost().is_none() {
             return;

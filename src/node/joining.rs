@@ -239,7 +239,7 @@ async fn request_join(
                 tracing::warn!(
                     contact,
                     reason,
-                    "this member does not let the node join; see --join"
+                    "this member rejected the join request; see --join"
                 );
             }
         }
@@ -359,7 +359,7 @@ async fn failure(joining: &Joining, options: &ConnectOptions, raft: &RaftHandle)
         match membership_status(&joining.contacts, options, node.node_id).await {
             Some(MembershipStatus::JoinFailed { reason }) => return reason,
             Some(MembershipStatus::Removed) => {
-                return "the cluster no longer knows this node".to_owned();
+                return "this node is no longer registered with the cluster".to_owned();
             }
             Some(MembershipStatus::Joining | MembershipStatus::Member) | None => {
                 let holds = raft.progress().applied_index > 0;

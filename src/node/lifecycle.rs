@@ -85,7 +85,7 @@ struct ExitGuard(Arc<Lifecycle>);
 impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.current.lock().handles = None;
-        let (actor, reason) = (TaskTree::SUPERVISOR, "it ended".to_owned());
+        let (actor, reason) = (TaskTree::SUPERVISOR, "it exited".to_owned());
         self.0.end(ExitReason::ActorFailed { actor, reason });
     }
 }

@@ -92,7 +92,7 @@ impl Session {
         bytes: &[u8],
     ) -> Result<Option<Step>, RequestError> {
         let invalid = || {
-            let reason = "a piece of an import step is missing, or the step is too large";
+            let reason = "a part of an import step is missing, or the step is too large";
             RequestError::Invalid { reason: reason.to_owned() }
         };
         let mut pieces = self.import_pieces.lock();

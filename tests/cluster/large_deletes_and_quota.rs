@@ -107,7 +107,7 @@ async fn writes_are_rejected_at_the_quota_until_deletes_and_compaction_free_spac
     (1..3).for_each(|offset| cluster.nodes[(leader + offset) % 3].kill());
     eventually("a leader without a quorum returns a retryable error", async || {
         let refused = alone.put("alone", "1").timeout(Duration::from_secs(1)).await.err()?;
-        refused.to_string().contains("hears no quorum").then_some(())
+        refused.to_string().contains("reaches no quorum").then_some(())
     })
     .await;
 

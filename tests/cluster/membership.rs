@@ -100,7 +100,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
     let client = cluster.client();
     let name = cluster.nodes[alive].name.clone();
     let message = refusal(client.cluster().demote(&name)).await;
-    assert!(message.contains("2 of the 2 voters would have to be alive and 1 are"), "{message}");
+    assert!(message.contains("1 of 2 voters reachable, 2 required"), "{message}");
     let message = refusal(client.cluster().remove(&name)).await;
     assert!(message.contains("--force"), "{message}");
     // Removing the dead member is allowed, because the remaining voters are all alive.
@@ -121,7 +121,7 @@ async fn a_replacement_needs_a_voter_and_then_a_running_learner() {
     let client = cluster.client();
     for change in [client.cluster().replace("n3", "d"), client.cluster().promote("d")] {
         let message = refusal(change).await;
-        assert!(message.contains("member 4 does not answer"), "{message}");
+        assert!(message.contains("member 4 is unreachable"), "{message}");
     }
     cluster.nodes[learner].restart();
     cluster.nodes[2].kill();
@@ -149,7 +149,7 @@ async fn of_two_concurrent_removals_the_one_that_would_lose_the_quorum_is_refuse
     let refusals: Vec<String> =
         outcomes.iter().filter_map(|it| it.as_ref().err()).map(ToString::to_string).collect();
     assert_eq!(refusals.len(), 1, "{outcomes:?}");
-    assert!(refusals[0].contains("would have to be alive and"), "{refusals:?}");
+    assert!(refusals[0].contains("would lose quorum"), "{refusals:?}");
     let client = cluster.client_of(leader);
     client.put("after", "x").await.expect("a quorum is available");
     assert_eq!(voters(&client).await.len(), 3);

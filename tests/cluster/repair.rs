@@ -111,7 +111,7 @@ async fn two_corrupt_members_repair_from_the_third_without_a_leader() {
         cluster.nodes[damaged].wait_logged("repairing the state").await;
         let ready = http(&cluster.nodes[damaged], "/readyz").await;
         assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
-        assert!(ready.contains("does not trust its state"), "{ready}");
+        assert!(ready.contains("state is untrusted"), "{ready}");
         let metrics = http(&cluster.nodes[damaged], "/metrics").await;
         assert!(metrics.contains("chainfire_untrusted{reason=\"state_damaged\"} 1"), "{metrics}");
         assert!(cluster.nodes[damaged].is_running());

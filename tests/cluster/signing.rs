@@ -75,7 +75,7 @@ async fn a_machine_with_another_cluster_key_does_not_join() {
             .map(str::to_owned)
     })
     .await;
-    assert!(message.contains("does not let the node join"), "{message}");
+    assert!(message.contains("rejected the join request"), "{message}");
     let members = cluster.client().cluster().members().await.expect("a response");
     assert_eq!(members.len(), 1, "{members:?}");
     cluster.client().put("key", "value").await.expect("other clients are unaffected");

@@ -120,7 +120,7 @@ def monitoring(cluster):
         cluster.check()
     b.server.stop()
     if cluster.is_chainfire:
-        refused(a.ctl, "member", "remove", f"{a.listed()['c']['ID']:x}", saying="start the missing nodes first\"")
+        refused(a.ctl, "member", "remove", f"{a.listed()['c']['ID']:x}", saying="start the other voters first\"")
     c.server.stop()
     for port in (2379, 2381):
         wait_for("unreadiness", lambda port=port: http_get(a.address, port, "/readyz/linearizable_read")[0] == 503)

@@ -185,7 +185,7 @@ async fn a_bad_stream_is_refused_and_changes_nothing() {
     let ((_from, _source, export), to) = (source().await, TempDir::new().unwrap());
     let target = store(&to);
     execute(&target, put("mine", "1")).await;
-    for reason in ["checksum", "truncated", "its header says"] {
+    for reason in ["checksum", "truncated", "its header declares"] {
         let mut pieces = pieces(&export);
         let mut chunks = pieces[2].chunks.to_vec();
         match reason {

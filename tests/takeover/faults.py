@@ -117,7 +117,7 @@ def strangers(cluster):
         cluster.replace(member, cluster_key=f"{member.name}/cluster-key.toml").wait_logged(WAITING)
     a.wait_logged(f"{b.address}:2380 is stopping, or does not trust this member")
     # Taken for etcd, each would pass its clients to the other without end.
-    expect("passing clients on" not in a.server.log.read_text() + b.server.log.read_text(), "a member takes the other for etcd")
+    expect("forwarding clients" not in a.server.log.read_text() + b.server.log.read_text(), "a member takes the other for etcd")
     with socket.create_connection((a.address, 2380)) as stranger:
         stranger.sendall(b"\x95CHFTKO\n" + bytes(64))
         expect_equal(stranger.recv(99), b"", "the response to a stranger")

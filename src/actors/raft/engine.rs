@@ -125,7 +125,7 @@ impl Engine {
                 return exit_reason(&fatal);
             }
             if metrics.changed().await.is_err() {
-                return ExitReason::ConsensusFailed("its task ended".to_owned());
+                return ExitReason::ConsensusFailed("its task exited".to_owned());
             }
         }
     }

@@ -213,10 +213,10 @@ impl Inbox {
         };
         if offset_bytes == part.received_bytes {
             if bytes.is_empty() || offset_bytes + bytes.len() as u64 > part.size_bytes {
-                return Err(invalid("a piece lies outside the offered file"));
+                return Err(invalid("a chunk lies outside the offered file"));
             }
             if crc32fast::hash(&bytes) != checksum {
-                return Err(invalid("a piece does not match its checksum; send it again"));
+                return Err(invalid("a chunk does not match its checksum; send it again"));
             }
             self.metrics.snapshot_received(bytes.len() as u64);
             let path = parts::path(&self.incoming, &digest);
@@ -251,7 +251,7 @@ impl Inbox {
             return Err(invalid("the file is not the one that was offered"));
         }
         if file.header().last_log_id != part.last_log_id {
-            return Err(invalid("the file holds another entry of the log than was offered"));
+            return Err(invalid("the file's last log entry differs from the one that was offered"));
         }
         self.raft.check_offer(&vote, file.header()).await?;
         self.raft.state().loader().file(file).await.map_err(refusal)

@@ -42,13 +42,13 @@ pub struct PreseedTarget {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PreseedError {
     /// This node does not lead, or no longer does.
-    #[error("this node does not lead the cluster; ask the leader")]
+    #[error("this node is not the leader; send the request to the leader")]
     NotLeader,
     /// The snapshot actor rejected the request, or failed while handling it.
     #[error("the snapshot actor was interrupted")]
     Interrupted,
     /// The last source that was tried failed.
-    #[error("node {target} was not given a snapshot by node {source_id}: {failure}")]
+    #[error("node {target} did not receive a snapshot from node {source_id}: {failure}")]
     Failed {
         /// The node to be seeded.
         target: NodeId,
@@ -284,7 +284,7 @@ impl SnapshotHandle {
                     return Err(failed(SeedFailure::Source { reason: error.to_string() }));
                 }
                 Err(error) => {
-                    tracing::debug!(source = source.node_id, %error, "the source did not answer")
+                    tracing::debug!(source = source.node_id, %error, "the source did not respond")
                 }
             }
             sleep(POLL_INTERVAL).await;

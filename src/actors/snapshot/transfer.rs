@@ -137,7 +137,7 @@ impl SeedingTask {
         let outcome = tokio::select! {
             outcome = self.seed() => outcome,
             () = until_unpolled(requests) => {
-                Err(SeedFailure::Source { reason: "the leader no longer asks for it".to_owned() })
+                Err(SeedFailure::Source { reason: "the leader stopped polling it".to_owned() })
             }
         };
         let phase = match outcome {
@@ -194,7 +194,7 @@ impl SeedingTask {
         // Read the vote again, because another leader may have polled during the export.
         let vote = self.request().vote;
         if is_newer_than(&source.name(), &vote) {
-            let reason = "the leader that asked has been replaced; the next one will ask";
+            let reason = "the request came from a former leader; the new leader will repeat it";
             return Err(AttemptError::Transient(reason.to_owned()));
         }
         self.report.send_modify(|report| {
@@ -259,7 +259,8 @@ impl SeedingTask {
             .map_err(send_error)?;
         self.exports += u32::from(self.sending.replace(source.name()) != self.sending);
         if self.exports > EXPORTS_MAX {
-            let reason = "the log went away under each snapshot; raise raft.log_bytes_max";
+            let reason =
+                "the log was purged past every snapshot that was sent; raise raft.log_bytes_max";
             return Err(AttemptError::Final(SeedFailure::Source { reason: reason.to_owned() }));
         }
         Ok(source)

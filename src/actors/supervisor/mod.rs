@@ -235,7 +235,7 @@ impl Actor for NodeSupervisor {
 /// takes precedence.
 impl Drop for SupervisorState {
     fn drop(&mut self) {
-        let (actor, reason) = (TaskTree::SUPERVISOR, "it ended".to_owned());
+        let (actor, reason) = (TaskTree::SUPERVISOR, "it exited".to_owned());
         self.node.args.exit.report(ExitReason::ActorFailed { actor, reason });
     }
 }

@@ -297,7 +297,7 @@ mod tests {
             ),
             (|it| it.unreached = [3].into(), Failed, "n3 is running, but the leader does not"),
             (|it| it.unserved = [(3, "late".into())].into(), Failed, "n3 cannot serve"),
-            (|it| change(it, 2, |it| it.leader_id = None), Failed, "n3 knows no leader"),
+            (|it| change(it, 2, |it| it.leader_id = None), Failed, "n3 has no leader"),
             (|it| it.members[2].role = MemberRole::Learner, Level::Ok, "n3 is a learner"),
             (|it| it.members[2].role = MemberRole::Joining, Warning, "n3 is joining"),
             (

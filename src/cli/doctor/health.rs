@@ -51,7 +51,7 @@ pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
         Some(error) => Finding::failed(
             "archive",
             format!("{found}; on {name}, {}", error.replace(char::is_control, " ")),
-            "correct the cause; the node keeps trying",
+            "correct the cause; the node keeps retrying",
         ),
         None if status.lag_seconds >= ARCHIVE_LAG_SECONDS_MAX => {
             let advice = "set the same backup.archive on every member, and read the leader's log";
@@ -65,7 +65,7 @@ pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
             )
         }
         None if status.ranges.is_empty() => {
-            Finding::warning("archive", found, "the leader uploads the first snapshot")
+            Finding::warning("archive", found, "wait for the leader to upload the first snapshot")
         }
         None if status.ranges.len() > 1 => Finding::warning(
             "archive",
@@ -96,7 +96,7 @@ fn backup(name: &str, backup: &BackupHealth) -> Finding {
             Finding::failed("backup", found, "check the node's log and the disk of its backups")
         }
         None if backup.age_seconds.is_none() => {
-            Finding::warning("backup", found, "it takes the first one as soon as it is ready")
+            Finding::warning("backup", found, "the node takes one as soon as it is ready")
         }
         None => Finding::ok("backup", found),
     }

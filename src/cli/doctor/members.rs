@@ -85,7 +85,7 @@ fn state(survey: &Survey, member: &Member) -> Option<Finding> {
     let isolation = if survey.unreached.contains(id) {
         Some(format!("{name} is running, but the leader does not reach it at {peer_addr}"))
     } else if status.leader_id.is_none() {
-        Some(format!("{name} knows no leader"))
+        Some(format!("{name} has no leader"))
     } else {
         survey.unserved.get(id).map(|error| format!("{name} cannot serve requests: {error}"))
     };

@@ -320,7 +320,7 @@ impl Member<'_> {
                 Service::Proxy { has_tls: listener.has_tls() },
             );
         }
-        tracing::info!("takeover: passing clients on to etcd");
+        tracing::info!("takeover: forwarding clients to etcd");
         // Tools that replace the members one by one wait for one of these two signals.
         tracing::info!("ready to serve client requests");
         super::run::notify_systemd();

@@ -322,7 +322,7 @@ async fn refuses_bad_files(
     assert!(refusal.contains("not the one that was offered"), "{refusal}");
     let moved = SnapshotOffer { last_log_id: Some(LogId { term: 1, index: 1 }), ..offer.clone() };
     let refusal = refused(to, moved, good).await;
-    assert!(refusal.contains("another entry"), "{refusal}");
+    assert!(refusal.contains("last log entry differs"), "{refusal}");
     let other_path = directory.join("other.snap");
     let other = snapshot_at(&other_path, ClusterId(1), 9);
     let bytes = std::fs::read(&other_path).expect("readable");

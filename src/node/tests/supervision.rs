@@ -130,7 +130,7 @@ async fn an_untrusted_node_serves_nothing_and_reports_why() {
     ];
     for refusal in refusals {
         assert!(refusal.is_retryable(), "{refusal}");
-        assert!(refusal.to_string().contains("does not trust its state"), "{refusal}");
+        assert!(refusal.to_string().contains("state is untrusted"), "{refusal}");
     }
     let vote = VoteRequest {
         vote: Vote { term: 99, node_id: 2, committed: false },

@@ -212,10 +212,10 @@ impl PeerDialer {
         self.tasks.run_request("peer-connection", async move {
             let ended = tokio::select! {
                 ended = dispatch => ended.map_err(|error| error.to_string()),
-                () = superseded => Err("another start of its data directory is known".to_owned()),
+                () = superseded => Err("superseded by another process with the same data directory".to_owned()),
             };
             if let Err(error) = ended {
-                tracing::debug!(target, lane = lane.name(), %error, "a connection to a peer ended");
+                tracing::debug!(target, lane = lane.name(), %error, "a connection to a peer was closed");
             }
             closing.send_replace(true);
         });
@@ -238,7 +238,8 @@ impl PeerDialer {
     fn verify(&self, target: NodeId, remote: &Identity) -> Result<Caller, String> {
         if (remote.cluster_id, remote.node_id) != (self.identity.cluster_id, target) {
             return Err(format!(
-                "node {} of cluster {} is there, not node {target}; check the addresses of the members",
+                "node {} of cluster {} is at this address, not node {target}; check the members' \
+                 addresses",
                 remote.node_id, remote.cluster_id
             ));
         }
@@ -250,7 +251,8 @@ impl PeerDialer {
                 "node {target} is running on a copied or restored data directory; stop it"
             )),
             Err(_) => Err(format!(
-                "node {target} came back with another data directory; remove it and add it as a new node"
+                "node {target} restarted with another data directory; remove it and add it as a \
+                 new node"
             )),
         }
     }

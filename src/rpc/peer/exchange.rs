@@ -92,7 +92,7 @@ impl PeerConnection {
         let link = self.link.link(deadline).await.map_err(|reason| unreachable(&reason))?;
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(unreachable("no connection in time"));
+            return Err(unreachable("the connection attempt timed out"));
         }
         // tarpc panics when the response belongs to another method. That is the peer's error, not
         // ours.

@@ -101,7 +101,7 @@ impl LaneLink {
         };
         let ended = timeout_at(deadline, attempt.wait_for(Option::is_some)).await;
         match ended {
-            Err(_elapsed) => Err("no connection in time".into()),
+            Err(_elapsed) => Err("the connection attempt timed out".into()),
             Ok(Err(_dropped)) => Err("the attempt to connect was abandoned".into()),
             Ok(Ok(outcome)) => outcome.clone().expect("waited for an outcome"),
         }

@@ -245,7 +245,7 @@ pub enum PeerRefusal {
         known: Vote,
     },
     /// The node does not trust its own data, so it neither votes nor sends its state to others.
-    #[error("the node does not trust its own data: {reason}")]
+    #[error("the node's state is untrusted: {reason}")]
     Untrusted {
         /// The cause.
         reason: String,

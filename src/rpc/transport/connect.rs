@@ -258,7 +258,7 @@ pub async fn connect_store(
     )]
     tokio::spawn(async move {
         if let Err(error) = dispatch.await {
-            tracing::debug!(%address, %error, "a connection to a node ended");
+            tracing::debug!(%address, %error, "a connection to a node was closed");
         }
         closing.send_replace(true);
     });

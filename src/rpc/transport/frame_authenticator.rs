@@ -54,7 +54,7 @@ pub enum FrameAuthError {
     },
     /// The frame's date is too far from this node's clock.
     #[error(
-        "a frame is dated {skew_seconds} s away from this node's clock, at most {SESSION_SKEW_SECONDS_MAX} s are allowed; set the clock"
+        "a frame is dated {skew_seconds} s away from this node's clock, at most {SESSION_SKEW_SECONDS_MAX} s are allowed; correct the clock"
     )]
     Skewed {
         /// The difference, in seconds.

@@ -47,7 +47,7 @@ const RESERVED_BYTES_MAX: usize = 128 * 1_024;
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The socket failed, or the other end closed it in the middle of a frame.
-    #[error("the connection broke: {0}")]
+    #[error("the connection was lost: {0}")]
     Socket(#[from] io::Error),
     /// The other end announced a frame that is too long.
     #[error("a frame of {bytes} bytes was announced; at most {max} are allowed")]

@@ -216,7 +216,7 @@ pub enum HandshakeResponse {
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The socket failed or was closed.
-    #[error("the connection broke during the handshake: {0}")]
+    #[error("the connection was lost during the handshake: {0}")]
     Socket(#[from] io::Error),
     /// The handshake timed out.
     #[error("the other end did not complete the handshake in time")]

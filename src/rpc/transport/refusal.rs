@@ -26,7 +26,7 @@ pub enum Refusal {
         newest: u16,
     },
     /// Another node is at this address.
-    #[error("node {actual} is there, not node {expected}; check the addresses of the members")]
+    #[error("node {actual} is at this address, not node {expected}; check the members' addresses")]
     NotThatNode {
         /// The node that the caller expected.
         expected: NodeId,
@@ -66,7 +66,7 @@ pub enum Refusal {
     SignatureRequired,
     /// The hello is signed, but the node checks no signatures.
     #[error(
-        "the node runs without authentication (--insecure-no-auth) and cannot prove who it is; connect without credentials if you trust it"
+        "the node runs without authentication (--insecure-no-auth) and cannot prove its identity; connect without credentials if you trust it"
     )]
     NotAuthenticated,
     /// The key is unknown or inactive, or its secret is wrong.
@@ -76,7 +76,7 @@ pub enum Refusal {
     SignatureDoesNotMatch,
     /// The clocks are too far apart.
     #[error(
-        "RequestTimeTooSkewed: this machine's clock and the node's are {skew_seconds} s apart, at most 900 s are allowed; set the clock"
+        "RequestTimeTooSkewed: this machine's clock and the node's are {skew_seconds} s apart, at most 900 s are allowed; correct the clock"
     )]
     RequestTimeTooSkewed {
         /// The difference, in seconds.

@@ -185,7 +185,8 @@ impl Archive {
             ))),
             None if target == Target::End => Ok((base, logs)),
             None => Err(refused(format!(
-                "nothing that late is archived in {} (without --to-time and --to-revision, the end is used)",
+                "the target is past the end of the archive {} (omit --to-time and --to-revision \
+                 to restore the latest point)",
                 self.url()
             ))),
         }
@@ -327,7 +328,7 @@ impl Recovered {
                 if self.state.hash_at(mark.point.index) != Some(mark.hash) {
                     return Err(archive.damaged(
                         Name::Log(name),
-                        "it does not lead to the state that the cluster had",
+                        "replaying it does not reproduce the cluster's state hash",
                     ));
                 }
                 self.point = mark.point;

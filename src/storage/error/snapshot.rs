@@ -56,7 +56,7 @@ pub enum SnapshotError {
     #[error("it has trailing bytes; fetch it again")]
     TrailingBytes,
     /// The number of records in a table differs from the header.
-    #[error("table {table} has {found} records, its header says {expected}; fetch it again")]
+    #[error("table {table} has {found} records, its header declares {expected}; fetch it again")]
     WrongCount {
         /// The table.
         table: &'static str,

@@ -310,7 +310,7 @@ mod tests {
         let error = read(&bytes).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "table keys has 1 records, its header says 2; fetch it again"
+            "table keys has 1 records, its header declares 2; fetch it again"
         );
     }
 

@@ -275,7 +275,7 @@ impl Node {
     /// Waits until the cluster has accepted this start of the node. Readiness does not imply this.
     /// Until then, the cluster may still accept a copy of the data directory instead.
     pub async fn wait_accepted(&self) {
-        self.wait_logged("the cluster knows this start of the node").await;
+        self.wait_logged("the cluster has confirmed this node's identity").await;
     }
 
     /// Returns no bytes if the log does not exist yet.

@@ -91,7 +91,7 @@ async fn join(
     }) && !known
     {
         return Err(refused(format!(
-            "member {} is already called {} at {}; give the new node another --name and address, \
+            "member {} already exists as {} at {}; give the new node another --name and address, \
              or remove that member first",
             taken.id, taken.name, taken.peer_addr
         )));
@@ -261,7 +261,7 @@ fn membership_status(
     let join = node_registry.joins.values().rev().find(|join| join.node_id == node);
     Ok(match join.map(|join| &join.progress) {
         Some(progress) if progress.phase != JoinPhase::Joined => MembershipStatus::JoinFailed {
-            reason: progress.failure.clone().unwrap_or_else(|| "it ended".to_owned()),
+            reason: progress.failure.clone().unwrap_or_else(|| "no reason was recorded".to_owned()),
         },
         _ => MembershipStatus::Removed,
     })

@@ -49,18 +49,18 @@ pub(super) enum Refusal {
     Reversed { old: NodeId, new: NodeId },
     #[error("member {0} is not a voter; promote it first")]
     NotAVoter(NodeId),
-    #[error("member {0} does not answer or is untrusted; see 'chainfire doctor'")]
+    #[error("member {0} is unreachable or untrusted; see 'chainfire doctor'")]
     CannotLead(NodeId),
     #[error(
-        "member {0} does not answer or is untrusted, so it could not vote; start it first, or give \
+        "member {0} is unreachable or untrusted, so it could not vote; start it first, or give \
          --force"
     )]
     CannotVote(NodeId),
     #[error("no voter would be left; a cluster needs at least one")]
     NoVoter,
     #[error(
-        "{needed} of the {voters} voters would have to be alive and {alive} are; start the missing \
-         nodes first, or give --force to do it nevertheless, which may stop the cluster"
+        "the cluster would lose quorum: {alive} of {voters} voters reachable, {needed} required; \
+         start the other voters first, or give --force to proceed, which may stop the cluster"
     )]
     NoQuorum { voters: usize, needed: usize, alive: usize },
 }

@@ -87,7 +87,7 @@ fn check_caught_up(view: &MembershipView, node: NodeId) -> Result<(), RequestErr
 pub(super) fn stable_view(context: &MembershipContext) -> Result<MembershipView, RequestError> {
     let view = context.members.view();
     if !view.leads {
-        return Err(unavailable("this node does not lead"));
+        return Err(unavailable("this node is not the leader"));
     }
     if view.is_joint() {
         return Err(unavailable("a membership change is being completed"));
@@ -128,7 +128,7 @@ pub(super) async fn change(
 ) -> Result<(), RequestError> {
     let deadline = deadline.min(Instant::now() + CHANGE_MAX);
     context.members.change(view, change, deadline).await.map_err(|error| match error {
-        ChangeError::NotLeader => unavailable("this node does not lead"),
+        ChangeError::NotLeader => unavailable("this node is not the leader"),
         ChangeError::Busy(reason) => RequestError::Unavailable { reason },
         ChangeError::Unknown(reason) => RequestError::OutcomeUnknown { reason },
     })

@@ -44,7 +44,7 @@ impl MembershipContext {
             return Outcome::Added;
         }
         let Some(snapshot) = join.progress.snapshot else {
-            return unusable("no snapshot is known of");
+            return unusable("the join has no recorded snapshot");
         };
         if view.purged_index.is_some_and(|purged| purged > snapshot.index) {
             return unusable("the log was purged past the snapshot");
@@ -90,7 +90,7 @@ impl MembershipContext {
                 return Outcome::CaughtUp;
             }
             if !view.leads {
-                return Outcome::Failed { reason: "this node no longer leads".to_owned() };
+                return Outcome::Failed { reason: "this node is no longer the leader".to_owned() };
             }
             if !view.contains(node) {
                 return unusable("the learner was removed");
@@ -137,7 +137,7 @@ impl MembershipContext {
             return unusable("the learner was removed");
         }
         if !has_caught_up(&view, join.node_id) {
-            return Outcome::Failed { reason: "the learner lags again".to_owned() };
+            return Outcome::Failed { reason: "the learner has fallen behind again".to_owned() };
         }
         crash_point("join.before_promote");
         let mut voters = view.voters();

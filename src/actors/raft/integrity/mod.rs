@@ -148,7 +148,8 @@ impl Integrity {
         if is_held(snapshot.hash, answered.into_iter().filter_map(|(_, hash)| hash)) {
             return Ok(());
         }
-        let reason = format!("the members held another state after entry {index}");
+        let reason =
+            format!("the snapshot's state hash differs from the members' after entry {index}");
         Err(PeerRefusal::Invalid { reason })
     }
 

@@ -65,7 +65,7 @@ impl RaftSnapshots {
         self.check_vote(vote)?;
         let metrics = self.engine.metrics();
         if metrics.state == ServerState::Leader {
-            return Err(invalid("the node leads the cluster; only others are given snapshots"));
+            return Err(invalid("the node is the leader, and a leader accepts no snapshot"));
         }
         let Some(last) = last else {
             return Err(invalid("the snapshot is empty"));

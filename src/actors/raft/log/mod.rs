@@ -118,7 +118,7 @@ impl RaftSnapshots {
         if self.integrity.is_agreed().await? {
             return Ok(());
         }
-        let reason = "the members' states differ, and no majority holds one".to_owned();
+        let reason = "the members' states differ, and no majority agrees".to_owned();
         Err(RequestError::Unavailable { reason })
     }
 

@@ -127,13 +127,13 @@ pub(in crate::actors) enum MembershipChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::actors) enum ChangeError {
     /// This node does not lead.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Another change is in progress, or came first.
-    #[error("another change of the membership is under way: {0}")]
+    #[error("another membership change is in progress: {0}")]
     Busy(String),
     /// The change may or may not have been made.
-    #[error("whether the membership was changed is unknown: {0}")]
+    #[error("the outcome of the membership change is unknown: {0}")]
     Unknown(String),
 }
 

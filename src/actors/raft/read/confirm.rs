@@ -55,7 +55,7 @@ impl Reads {
         let leading = self.engine.raft().with_raft_state(move |state| Leading::of(state, me)).await;
         let leading = leading.map_err(|fatal| format!("consensus stopped: {fatal}"))?;
         let Leading { term, read_at, voters, others } =
-            leading.ok_or_else(|| "this node does not lead".to_owned())?;
+            leading.ok_or_else(|| "this node is not the leader".to_owned())?;
 
         let peer = |(id, address): (NodeId, String)| {
             (id, self.engine.peers().peer(id, &address, Lane::Control))
@@ -84,10 +84,10 @@ impl Reads {
         match self.engine.raft().get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(Some(log_id_from_openraft(linearizer.read_log_id().log_id()))),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
-                Err("this node does not lead".to_owned())
+                Err("this node is not the leader".to_owned())
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err("no quorum answered".to_owned())
+                Err("no quorum responded".to_owned())
             }
             Err(RaftError::Fatal(fatal)) => Err(format!("consensus stopped: {fatal}")),
         }

@@ -69,7 +69,7 @@ impl Reads {
         match timeout_at(deadline, confirmed).await {
             Ok(Ok(read_at)) => Ok(read_at),
             Ok(Err(reason)) => Err(RequestError::Unavailable { reason }),
-            Err(_) => Err(RequestError::Unavailable { reason: "no quorum answered".to_owned() }),
+            Err(_) => Err(RequestError::Unavailable { reason: "no quorum responded".to_owned() }),
         }
     }
 
@@ -95,7 +95,7 @@ impl Reads {
             let tried = match self.engine.leadership() {
                 Leadership::Local => match timeout(attempt_max, self.confirm_leadership()).await {
                     Ok(confirmed) => confirmed,
-                    Err(_) => Err("no quorum answered".to_owned()),
+                    Err(_) => Err("no quorum responded".to_owned()),
                 },
                 Leadership::Remote { node_id, addr } => {
                     let peer = self.engine.peers().peer(node_id, &addr, Lane::Control);

@@ -135,7 +135,7 @@ impl Writes {
             let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
             sleep(REPLACED_GRACE).await;
             if is_replaced {
-                return PeerCallError::Lost { reason: "another node leads".to_owned() };
+                return PeerCallError::Lost { reason: "the leader has changed".to_owned() };
             }
         }
     }

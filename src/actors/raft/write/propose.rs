@@ -192,7 +192,7 @@ pub(super) fn unknown(reason: &str) -> Attempt {
 fn refused(error: &ClientWriteError<TypeConfig>) -> Attempt {
     match error {
         ClientWriteError::ForwardToLeader(_) => {
-            Attempt::NotTaken("this node does not lead".to_owned())
+            Attempt::NotTaken("this node is not the leader".to_owned())
         }
         ClientWriteError::LogEntryDiscarded(_) => {
             unknown("leadership changed while the write was in flight")

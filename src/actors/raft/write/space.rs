@@ -121,7 +121,7 @@ impl Writes {
             {
                 // The rejection is final, so it must not come from a deposed leader.
                 if !self.members.view().leads_a_quorum() {
-                    let reason = "this node is short of space, and hears no quorum".to_owned();
+                    let reason = "this node is low on disk space and reaches no quorum".to_owned();
                     return Err(RequestError::Unavailable { reason });
                 }
                 let SpaceUse { used_bytes, limit_bytes, .. } = space;
@@ -131,7 +131,7 @@ impl Writes {
                 || !self.engine.leads()
             {
                 return Err(RequestError::Unavailable {
-                    reason: format!("member {node_id} is short of space"),
+                    reason: format!("member {node_id} is low on disk space"),
                 });
             }
             sleep(WAIT_POLL).await;

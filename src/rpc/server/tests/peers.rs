@@ -146,7 +146,7 @@ async fn a_node_that_is_not_the_one_expected_is_unreachable() {
     let server = PeerServer::start(IDENTITY).await;
     let error = connections().peer(3, &server.address, Lane::Control).read_index(LONG).await;
     let error = error.expect_err("node 1 is there").to_string();
-    assert!(error.ends_with("node 1 is there, not node 3; check the addresses of the members"));
+    assert!(error.ends_with("node 1 is at this address, not node 3; check the members' addresses"));
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn a_node_that_lost_its_data_is_not_recognised() {
     eventually("the new data directory is noticed", async || {
         match control.read_index(LONG).await {
             Err(PeerCallError::Unreachable { reason })
-                if reason.contains("came back with another data directory") =>
+                if reason.contains("restarted with another data directory") =>
             {
                 Ok(())
             }

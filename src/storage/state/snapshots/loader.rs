@@ -189,7 +189,7 @@ impl StreamLoad {
     /// The piece is out of order, an earlier one is corrupt, or the disk is full.
     pub async fn push(mut self, piece: StreamPiece) -> Result<Self, StorageError> {
         if piece.first != self.cursor.records || piece.next.records <= piece.first {
-            let reason = "a piece is out of order";
+            let reason = "a chunk is out of order";
             return Err(self.staged.loader.invalid(SnapshotError::Contradiction { reason }));
         }
         self.cursor = piece.next;

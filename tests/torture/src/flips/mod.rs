@@ -48,7 +48,7 @@ const CORRUPTION_KEYWORDS: [&str; 8] = [
     "damage",
     "corrupt",
     "checksum",
-    "not trust",
+    "state is untrusted",
     "distrust",
     "lost acknowledged",
     "seeded anew",

@@ -14,7 +14,12 @@ const STEP_MAX: Duration = Duration::from_secs(60);
 /// The slot in which nodes join.
 const SPARE: usize = 3;
 /// What both releases log when members diverge or a node discards its data.
-const DISTRUST: [&str; 2] = ["states differ", "this node does not trust what it holds"];
+const DISTRUST: [&str; 3] = [
+    "states differ",
+    "the local state is untrusted",
+    // The wording of release 0.4 and earlier.
+    "this node does not trust what it holds",
+];
 
 type StepResult = Result<(), String>;
 
