@@ -10,8 +10,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No majority of the nodes answers.
-          action: Nothing can be written or read linearizably. Start the nodes that are down.
+          summary: "No quorum: a majority of the nodes is unreachable."
+          action: Writes and linearizable reads fail. Start the nodes that are down.
           runbook: docs/operations/alerts.md#chainfirequorumlost
 
       - alert: ChainfireNoLeader
@@ -20,8 +20,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} knows no leader."
-          action: If every node says so, a majority is down or cannot be reached; if one, look at its peer connections.
+          summary: "{{ $labels.instance }} has no leader."
+          action: If this fires for every node, a majority is down or unreachable. If it fires for one node, check its peer connections.
           runbook: docs/operations/alerts.md#chainfirenoleader
 
       - alert: ChainfireUntrusted
@@ -31,7 +31,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has an untrusted state ({{ $labels.reason }})."
-          action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
+          action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfireuntrusted
 
       - alert: ChainfireStatesDiffer
@@ -40,8 +40,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} found that members' states differ, and no majority agrees."
-          action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
+          summary: "{{ $labels.instance }} detected that the members' states have diverged, and no majority agrees."
+          action: No member is repaired automatically. See "Members whose states differ" in docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
       - alert: ChainfireHeals
@@ -49,8 +49,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} replaced a state that was not to be trusted ({{ $labels.outcome }})."
-          action: Look at the disk and the memory of that machine; a second time soon speaks of a broken one.
+          summary: "{{ $labels.instance }} ran a repair of its untrusted state ({{ $labels.outcome }})."
+          action: Check the machine's disk and memory. If this recurs soon, the hardware is probably failing.
           runbook: docs/operations/alerts.md#chainfireheals
 
       - alert: ChainfireMemberDown
@@ -59,8 +59,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          action: The cluster goes on while a majority is there. Look at the node's log; its last line says what to do.
+          summary: "{{ $labels.instance }} is unreachable."
+          action: The cluster remains available while it has a quorum. Check the node's log; its last line says what to do.
           runbook: docs/operations/alerts.md#chainfirememberdown
 
       - alert: ChainfireLeaderChanges
@@ -69,8 +69,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} saw {{ $value | humanize }} changes of leader in 15 minutes."
-          action: Look for a slow disk, a busy machine or a lossy network; every change costs an election.
+          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes."
+          action: Check for a slow disk, CPU saturation or packet loss. Each leader change requires an election.
           runbook: docs/operations/alerts.md#chainfireleaderchanges
 
       - alert: ChainfireSlowLogCommit
@@ -79,8 +79,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync its log."
-          action: Writes wait for this. Look at what else uses the disk.
+          summary: "The p99 log commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: Slow log commits delay writes. Check what else uses the disk.
           runbook: docs/operations/alerts.md#chainfireslowlogcommit
 
       - alert: ChainfireSlowStateCommit
@@ -89,8 +89,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} takes {{ $value | humanizeDuration }} to commit its state."
-          action: Applied writes wait in memory meanwhile. Look at what else uses the disk.
+          summary: "The p99 state commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: Applied writes are held in memory until the state commit completes. Check what else uses the disk.
           runbook: docs/operations/alerts.md#chainfireslowstatecommit
 
       - alert: ChainfireSlowPeer
@@ -99,8 +99,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for node {{ $labels.peer }}."
-          action: Look at the network between them, and at the load of the slower one.
+          summary: "The p99 round-trip time from {{ $labels.instance }} to node {{ $labels.peer }} is {{ $value | humanizeDuration }}."
+          action: Check the network between the nodes, and the load on the slower one.
           runbook: docs/operations/alerts.md#chainfireslowpeer
 
       - alert: ChainfirePeerTooFar
@@ -109,8 +109,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The round trip from {{ $labels.instance }} to node {{ $labels.peer }} is {{ $value | humanizeDuration }}, near the longest allowed for."
-          action: Beyond it nothing is read and elections begin. Set raft.round_trip_max_ms higher on every node, or mend the network.
+          summary: "The round-trip time from {{ $labels.instance }} to node {{ $labels.peer }} is {{ $value | humanizeDuration }}, close to the configured maximum."
+          action: Above the maximum, reads fail and elections start. Raise raft.round_trip_max_ms on every node, or fix the network.
           runbook: docs/operations/alerts.md#chainfirepeertoofar
 
       - alert: ChainfireApplyLag
@@ -119,8 +119,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} committed entries behind."
-          action: Its reads wait. Look at chainfire_state_commit_seconds and at its disk.
+          summary: "{{ $labels.instance }} has {{ $value }} committed entries that are not yet applied."
+          action: Reads on this node are delayed. Check chainfire_state_commit_seconds and the node's disk.
           runbook: docs/operations/alerts.md#chainfireapplylag
 
       - alert: ChainfireProposalsFail
@@ -129,8 +129,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Writes proposed by {{ $labels.instance }} end without an answer."
-          action: Their clients see "outcome unknown". Look for elections and for a full disk.
+          summary: "Proposals from {{ $labels.instance }} are failing."
+          action: Clients see "outcome unknown". Check for leader elections and a full disk.
           runbook: docs/operations/alerts.md#chainfireproposalsfail
 
       - alert: ChainfireFollowerUnheard
@@ -139,8 +139,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The leader has not heard member {{ $labels.peer }} for {{ $value | humanizeDuration }}."
-          action: See whether it runs and can be reached on its peer address. Until it is back the cluster bears one failure less.
+          summary: "The leader has had no response from member {{ $labels.peer }} for {{ $value | humanizeDuration }}."
+          action: Check that the member is running and reachable at its peer address. Until it is back, the cluster tolerates one failure fewer.
           runbook: docs/operations/alerts.md#chainfirefollowerunheard
 
       - alert: ChainfireFollowerLags
@@ -149,8 +149,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.peer }} lacks {{ $value | humanize }} entries of the leader's log."
-          action: Look at its disk (chainfire_log_commit_seconds) and at the network between the two.
+          summary: "Member {{ $labels.peer }} lags behind the leader by {{ $value | humanize }} log entries."
+          action: Check the member's disk (chainfire_log_commit_seconds) and its network connection to the leader.
           runbook: docs/operations/alerts.md#chainfirefollowerlags
 
       - alert: ChainfireFollowerLostEntries
@@ -158,8 +158,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.peer }} held less of the log than it had acknowledged."
-          action: It was given it again. Check its disk, and whether its directory was put back; see docs/faults.md.
+          summary: "Member {{ $labels.peer }} lost log entries that it had acknowledged."
+          action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See docs/faults.md.
           runbook: docs/operations/alerts.md#chainfirefollowerlostentries
 
       - alert: ChainfireOverloaded
@@ -168,8 +168,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} requests a second."
-          action: Spread the clients over the nodes, or raise limits.node_requests_max if memory allows.
+          summary: "{{ $labels.instance }} is overloaded and rejects {{ $value | humanize }} requests per second."
+          action: Balance the clients across the nodes, or raise limits.node_requests_max if memory allows.
           runbook: docs/operations/alerts.md#chainfireoverloaded
 
       - alert: ChainfireConnectionsRefused
@@ -179,7 +179,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses connections to its {{ $labels.listener }} listener: {{ $labels.reason }}."
-          action: Something that is no client of this cluster keeps connecting, or a cap is too low.
+          action: Check for a misconfigured or unknown client that keeps connecting, or a connection limit that is too low.
           runbook: docs/operations/alerts.md#chainfireconnectionsrefused
 
       - alert: ChainfireActorRestarts
@@ -187,8 +187,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.actor }} actor of {{ $labels.instance }} failed and was started again."
-          action: This is a fault of Chainfire. Keep the node's log and report it.
+          summary: "The {{ $labels.actor }} actor of {{ $labels.instance }} failed and was restarted."
+          action: This is a bug in Chainfire. Keep the node's log and report it.
           runbook: docs/operations/alerts.md#chainfireactorrestarts
 
       - alert: ChainfireDatabaseNearlyFull
@@ -198,7 +198,7 @@ groups:
           severity: critical
         annotations:
           summary: "The {{ $labels.environment }} database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its limit."
-          action: At the limit the node stops. Delete keys, compact, or raise storage.state_map_bytes and restart the nodes one by one.
+          action: At the limit, the node stops. Delete keys and compact, or raise storage.state_map_bytes and restart the nodes one at a time.
           runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
 
       - alert: ChainfireSpaceNearlyFull
@@ -208,7 +208,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its space."
-          action: At the limit the cluster refuses writes that add. Delete keys and compact, raise storage.quota_bytes on every member, or give the disk more room.
+          action: At the limit, the cluster refuses writes that add data. Delete keys and compact, raise storage.quota_bytes on every member, or add disk space.
           runbook: docs/operations/alerts.md#chainfirespacenearlyfull
 
       - alert: ChainfireNoSpace
@@ -216,8 +216,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} is full; the cluster refuses writes that add."
-          action: Delete keys and compact ("chainfire compact REVISION"); or raise storage.quota_bytes on every member, or give the disk more room. It lifts by itself.
+          summary: "{{ $labels.instance }} is out of space; the cluster refuses writes that add data."
+          action: Delete keys and compact ("chainfire compact REVISION"), raise storage.quota_bytes on every member, or add disk space. Writes then resume automatically.
           runbook: docs/operations/alerts.md#chainfirenospace
 
       - alert: ChainfireBackupOld
@@ -226,8 +226,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has taken no backup for {{ $value | humanizeDuration }}."
-          action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+          summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
+          action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
           runbook: docs/operations/alerts.md#chainfirebackupold
 
       - alert: ChainfireBackupsFail
@@ -235,8 +235,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot take its backups, or hand them on."
-          action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+          summary: "Scheduled backups or the backup command are failing on {{ $labels.instance }}."
+          action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
           runbook: docs/operations/alerts.md#chainfirebackupsfail
 
       # By job, so that a change of leader does not restart the wait.
@@ -264,8 +264,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} met a damaged {{ $labels.kind }} on its disk."
-          action: The node replaces it from its peers; its log names the file and the record. Check the disk and the memory of the machine, and replace them when it comes again.
+          summary: "{{ $labels.instance }} detected {{ $labels.kind }} corruption on its disk."
+          action: The node repairs the data from its peers; its log names the file and the record. Check the machine's disk and memory, and replace them if this recurs.
           runbook: docs/operations/alerts.md#chainfiredamagefound
 
       - alert: ChainfireCertificateExpires
@@ -274,7 +274,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within a week."
-          action: Write a new certificate and key over the files; the node reads them without a restart. If it did already, its log says why they cannot be used.
+          action: Replace the certificate and private key files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
           runbook: docs/operations/alerts.md#chainfirecertificateexpires
 
       - alert: ChainfireAccessKeyExpires
@@ -282,8 +282,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: An access key ends within a week.
-          action: "'chainfire key list' shows which one; make the next one with 'chainfire key rotate USER'."
+          summary: An access key expires within a week.
+          action: Find it with "chainfire key list", and rotate it with "chainfire key rotate USER".
           runbook: docs/operations/alerts.md#chainfireaccesskeyexpires
 
       - alert: ChainfireRequestsRefused
@@ -293,7 +293,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps refusing requests: {{ $labels.reason }}."
-          action: The audit log says who asks and for what. A clock that is wrong, a key that was removed, a missing role, or somebody who tries.
+          action: The audit log shows the callers and operations. Typical causes are clock skew, a removed access key, a missing role or an attack.
           runbook: docs/operations/alerts.md#chainfirerequestsrefused
 
       - alert: ChainfireAuditLost
@@ -301,8 +301,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} lost {{ $value | humanize }} lines of its audit log."
-          action: Its disk refuses them or is too slow. See the node's log, and make room or set audit.file to another disk.
+          summary: "{{ $labels.instance }} dropped {{ $value | humanize }} audit log lines."
+          action: The disk is failing, full or too slow. Check the node's log, and free disk space or move audit.file to another disk.
           runbook: docs/operations/alerts.md#chainfireauditlost
 
       - alert: ChainfireNoAuthentication
@@ -311,6 +311,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} serves whoever connects."
-          action: It was started with --insecure-no-auth, which is for trying things out. Start it with a cluster key.
+          summary: "{{ $labels.instance }} has authentication disabled and accepts any client."
+          action: The node was started with --insecure-no-auth, which is for testing only. Restart it with a cluster key.
           runbook: docs/operations/alerts.md#chainfirenoauthentication

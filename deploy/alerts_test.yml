@@ -5,7 +5,7 @@ rule_files:
 evaluation_interval: 15s
 
 tests:
-  - name: a cluster that works is silent
+  - name: a healthy cluster fires no alerts
     interval: 15s
     input_series:
       - series: up{job="chainfire", instance="a"}
@@ -59,8 +59,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: b}
             exp_annotations:
-              summary: b does not answer.
-              action: The cluster goes on while a majority is there. Look at the node's log; its last line says what to do.
+              summary: b is unreachable.
+              action: The cluster remains available while it has a quorum. Check the node's log; its last line says what to do.
               runbook: docs/operations/alerts.md#chainfirememberdown
       - {eval_time: 15m, alertname: ChainfireQuorumLost, exp_alerts: []}
       - eval_time: 25m
@@ -68,8 +68,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire}
             exp_annotations:
-              summary: No majority of the nodes answers.
-              action: Nothing can be written or read linearizably. Start the nodes that are down.
+              summary: "No quorum: a majority of the nodes is unreachable."
+              action: Writes and linearizable reads fail. Start the nodes that are down.
               runbook: docs/operations/alerts.md#chainfirequorumlost
 
   - name: two nodes need both
@@ -85,8 +85,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire}
             exp_annotations:
-              summary: No majority of the nodes answers.
-              action: Nothing can be written or read linearizably. Start the nodes that are down.
+              summary: "No quorum: a majority of the nodes is unreachable."
+              action: Writes and linearizable reads fail. Start the nodes that are down.
               runbook: docs/operations/alerts.md#chainfirequorumlost
 
   - name: a node without a leader, after half a minute
@@ -101,11 +101,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
-              summary: a knows no leader.
-              action: If every node says so, a majority is down or cannot be reached; if one, look at its peer connections.
+              summary: a has no leader.
+              action: If this fires for every node, a majority is down or unreachable. If it fires for one node, check its peer connections.
               runbook: docs/operations/alerts.md#chainfirenoleader
 
-  - name: a node that does not trust its state, and one that soon does again
+  - name: a node with an untrusted state, and one that recovers quickly
     interval: 15s
     input_series:
       - series: chainfire_untrusted{job="chainfire", instance="a", reason="state_damaged"}
@@ -120,10 +120,10 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a, reason: state_damaged}
             exp_annotations:
               summary: a has an untrusted state (state_damaged).
-              action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
+              action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfireuntrusted
 
-  - name: a follower that is silent, lags, or lost what it acknowledged
+  - name: a follower that is unreachable, lags, or lost what it acknowledged
     interval: 15s
     input_series:
       - series: chainfire_raft_follower_unheard_seconds{job="chainfire", instance="a", peer="2"}
@@ -145,24 +145,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, peer: "2"}
             exp_annotations:
-              summary: The leader has not heard member 2 for 5m 0s.
-              action: See whether it runs and can be reached on its peer address. Until it is back the cluster bears one failure less.
+              summary: The leader has had no response from member 2 for 5m 0s.
+              action: Check that the member is running and reachable at its peer address. Until it is back, the cluster tolerates one failure fewer.
               runbook: docs/operations/alerts.md#chainfirefollowerunheard
       - eval_time: 10m
         alertname: ChainfireFollowerLags
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, peer: "2"}
             exp_annotations:
-              summary: Member 2 lacks 12k entries of the leader's log.
-              action: Look at its disk (chainfire_log_commit_seconds) and at the network between the two.
+              summary: Member 2 lags behind the leader by 12k log entries.
+              action: Check the member's disk (chainfire_log_commit_seconds) and its network connection to the leader.
               runbook: docs/operations/alerts.md#chainfirefollowerlags
       - eval_time: 10m
         alertname: ChainfireFollowerLostEntries
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, peer: "3"}
             exp_annotations:
-              summary: Member 3 held less of the log than it had acknowledged.
-              action: It was given it again. Check its disk, and whether its directory was put back; see docs/faults.md.
+              summary: Member 3 lost log entries that it had acknowledged.
+              action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See docs/faults.md.
               runbook: docs/operations/alerts.md#chainfirefollowerlostentries
 
   - name: states that differ without a majority
@@ -177,8 +177,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
-              summary: a found that members' states differ, and no majority agrees.
-              action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
+              summary: a detected that the members' states have diverged, and no majority agrees.
+              action: No member is repaired automatically. See "Members whose states differ" in docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
   - name: a state that was replaced
@@ -194,11 +194,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a, outcome: healed}
             exp_annotations:
-              summary: a replaced a state that was not to be trusted (healed).
-              action: Look at the disk and the memory of that machine; a second time soon speaks of a broken one.
+              summary: a ran a repair of its untrusted state (healed).
+              action: Check the machine's disk and memory. If this recurs soon, the hardware is probably failing.
               runbook: docs/operations/alerts.md#chainfireheals
 
-  - name: elections without end
+  - name: repeated elections
     interval: 15s
     input_series:
       - series: chainfire_raft_leader_changes_total{job="chainfire", instance="a"}
@@ -209,8 +209,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a saw 60 changes of leader in 15 minutes.
-              action: Look for a slow disk, a busy machine or a lossy network; every change costs an election.
+              summary: a saw 60 leader changes in 15 minutes.
+              action: Check for a slow disk, CPU saturation or packet loss. Each leader change requires an election.
               runbook: docs/operations/alerts.md#chainfireleaderchanges
 
   - name: a disk that takes half a second to sync
@@ -234,16 +234,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: a takes 497.5ms to sync its log.
-              action: Writes wait for this. Look at what else uses the disk.
+              summary: The p99 log commit latency of a is 497.5ms.
+              action: Slow log commits delay writes. Check what else uses the disk.
               runbook: docs/operations/alerts.md#chainfireslowlogcommit
       - eval_time: 20m
         alertname: ChainfireSlowStateCommit
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: a takes 7.94s to commit its state.
-              action: Applied writes wait in memory meanwhile. Look at what else uses the disk.
+              summary: The p99 state commit latency of a is 7.94s.
+              action: Applied writes are held in memory until the state commit completes. Check what else uses the disk.
               runbook: docs/operations/alerts.md#chainfireslowstatecommit
 
   - name: a slow peer, a lag, failures, refusals, restarts and a full database
@@ -291,40 +291,40 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, peer: "2"}
             exp_annotations:
-              summary: a waits 995ms for node 2.
-              action: Look at the network between them, and at the load of the slower one.
+              summary: The p99 round-trip time from a to node 2 is 995ms.
+              action: Check the network between the nodes, and the load on the slower one.
               runbook: docs/operations/alerts.md#chainfireslowpeer
       - eval_time: 20m
         alertname: ChainfirePeerTooFar
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a, peer: "2"}
             exp_annotations:
-              summary: The round trip from a to node 2 is 450ms, near the longest allowed for.
-              action: Beyond it nothing is read and elections begin. Set raft.round_trip_max_ms higher on every node, or mend the network.
+              summary: The round-trip time from a to node 2 is 450ms, close to the configured maximum.
+              action: Above the maximum, reads fail and elections start. Raise raft.round_trip_max_ms on every node, or fix the network.
               runbook: docs/operations/alerts.md#chainfirepeertoofar
       - eval_time: 20m
         alertname: ChainfireApplyLag
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a is 6000 committed entries behind.
-              action: Its reads wait. Look at chainfire_state_commit_seconds and at its disk.
+              summary: a has 6000 committed entries that are not yet applied.
+              action: Reads on this node are delayed. Check chainfire_state_commit_seconds and the node's disk.
               runbook: docs/operations/alerts.md#chainfireapplylag
       - eval_time: 20m
         alertname: ChainfireProposalsFail
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: Writes proposed by a end without an answer.
-              action: Their clients see "outcome unknown". Look for elections and for a full disk.
+              summary: Proposals from a are failing.
+              action: Clients see "outcome unknown". Check for leader elections and a full disk.
               runbook: docs/operations/alerts.md#chainfireproposalsfail
       - eval_time: 20m
         alertname: ChainfireOverloaded
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: a refuses 10 requests a second.
-              action: Spread the clients over the nodes, or raise limits.node_requests_max if memory allows.
+              summary: a is overloaded and rejects 10 requests per second.
+              action: Balance the clients across the nodes, or raise limits.node_requests_max if memory allows.
               runbook: docs/operations/alerts.md#chainfireoverloaded
       - eval_time: 20m
         alertname: ChainfireConnectionsRefused
@@ -332,15 +332,15 @@ tests:
           - exp_labels: {severity: warning, instance: a, listener: client, reason: handshake}
             exp_annotations:
               summary: "a refuses connections to its client listener: handshake."
-              action: Something that is no client of this cluster keeps connecting, or a cap is too low.
+              action: Check for a misconfigured or unknown client that keeps connecting, or a connection limit that is too low.
               runbook: docs/operations/alerts.md#chainfireconnectionsrefused
       - eval_time: 20m
         alertname: ChainfireActorRestarts
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a, actor: snapshot}
             exp_annotations:
-              summary: The snapshot actor of a failed and was started again.
-              action: This is a fault of Chainfire. Keep the node's log and report it.
+              summary: The snapshot actor of a failed and was restarted.
+              action: This is a bug in Chainfire. Keep the node's log and report it.
               runbook: docs/operations/alerts.md#chainfireactorrestarts
       - eval_time: 20m
         alertname: ChainfireDatabaseNearlyFull
@@ -348,7 +348,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a, environment: state}
             exp_annotations:
               summary: The state database of a is at 90% of its limit.
-              action: At the limit the node stops. Delete keys, compact, or raise storage.state_map_bytes and restart the nodes one by one.
+              action: At the limit, the node stops. Delete keys and compact, or raise storage.state_map_bytes and restart the nodes one at a time.
               runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
       - eval_time: 20m
         alertname: ChainfireSpaceNearlyFull
@@ -356,23 +356,23 @@ tests:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
               summary: a uses 90% of its space.
-              action: At the limit the cluster refuses writes that add. Delete keys and compact, raise storage.quota_bytes on every member, or give the disk more room.
+              action: At the limit, the cluster refuses writes that add data. Delete keys and compact, raise storage.quota_bytes on every member, or add disk space.
               runbook: docs/operations/alerts.md#chainfirespacenearlyfull
       - eval_time: 20m
         alertname: ChainfireNoSpace
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
-              summary: a is full; the cluster refuses writes that add.
-              action: Delete keys and compact ("chainfire compact REVISION"); or raise storage.quota_bytes on every member, or give the disk more room. It lifts by itself.
+              summary: a is out of space; the cluster refuses writes that add data.
+              action: Delete keys and compact ("chainfire compact REVISION"), raise storage.quota_bytes on every member, or add disk space. Writes then resume automatically.
               runbook: docs/operations/alerts.md#chainfirenospace
       - eval_time: 20m
         alertname: ChainfireDamageFound
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a, kind: state}
             exp_annotations:
-              summary: a met a damaged state on its disk.
-              action: The node replaces it from its peers; its log names the file and the record. Check the disk and the memory of the machine, and replace them when it comes again.
+              summary: a detected state corruption on its disk.
+              action: The node repairs the data from its peers; its log names the file and the record. Check the machine's disk and memory, and replace them if this recurs.
               runbook: docs/operations/alerts.md#chainfiredamagefound
       - eval_time: 20m
         alertname: ChainfireCertificateExpires
@@ -380,7 +380,7 @@ tests:
           - exp_labels: {severity: warning, job: chainfire, instance: a, listener: client}
             exp_annotations:
               summary: The certificate of the client listener of a expires within a week.
-              action: Write a new certificate and key over the files; the node reads them without a restart. If it did already, its log says why they cannot be used.
+              action: Replace the certificate and private key files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
               runbook: docs/operations/alerts.md#chainfirecertificateexpires
 
   - name: refusals, lost audit lines and a node without authentication
@@ -405,26 +405,26 @@ tests:
           - exp_labels: {severity: warning, instance: a, reason: SignatureDoesNotMatch}
             exp_annotations:
               summary: "a keeps refusing requests: SignatureDoesNotMatch."
-              action: The audit log says who asks and for what. A clock that is wrong, a key that was removed, a missing role, or somebody who tries.
+              action: The audit log shows the callers and operations. Typical causes are clock skew, a removed access key, a missing role or an attack.
               runbook: docs/operations/alerts.md#chainfirerequestsrefused
       - eval_time: 20m
         alertname: ChainfireAuditLost
         exp_alerts:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
-              summary: a lost 6 lines of its audit log.
-              action: Its disk refuses them or is too slow. See the node's log, and make room or set audit.file to another disk.
+              summary: a dropped 6 audit log lines.
+              action: The disk is failing, full or too slow. Check the node's log, and free disk space or move audit.file to another disk.
               runbook: docs/operations/alerts.md#chainfireauditlost
       - eval_time: 20m
         alertname: ChainfireNoAuthentication
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a serves whoever connects.
-              action: It was started with --insecure-no-auth, which is for trying things out. Start it with a cluster key.
+              summary: a has authentication disabled and accepts any client.
+              action: The node was started with --insecure-no-auth, which is for testing only. Restart it with a cluster key.
               runbook: docs/operations/alerts.md#chainfirenoauthentication
 
-  - name: an access key that ends in three days, and none that ends
+  - name: an access key that expires in three days, and none that expires
     interval: 15s
     input_series:
       - series: chainfire_access_key_ends_seconds{job="chainfire", instance="a"}
@@ -435,8 +435,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire}
             exp_annotations:
-              summary: An access key ends within a week.
-              action: "'chainfire key list' shows which one; make the next one with 'chainfire key rotate USER'."
+              summary: An access key expires within a week.
+              action: Find it with "chainfire key list", and rotate it with "chainfire key rotate USER".
               runbook: docs/operations/alerts.md#chainfireaccesskeyexpires
       - {eval_time: 15m, alertname: ChainfireAccessKeyExpires, exp_alerts: []}
 
@@ -461,16 +461,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a cannot take its backups, or hand them on.
-              action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+              summary: Scheduled backups or the backup command are failing on a.
+              action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
               runbook: docs/operations/alerts.md#chainfirebackupsfail
       - eval_time: 3h
         alertname: ChainfireBackupOld
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a has taken no backup for 3h 0m 0s.
-              action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+              summary: The last backup of a is 3h 0m 0s old.
+              action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
               runbook: docs/operations/alerts.md#chainfirebackupold
 
   - name: a node whose backup command is missing until it is installed
@@ -485,8 +485,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: a cannot take its backups, or hand them on.
-              action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+              summary: Scheduled backups or the backup command are failing on a.
+              action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
               runbook: docs/operations/alerts.md#chainfirebackupsfail
       - {eval_time: 23m, alertname: ChainfireBackupsFail, exp_alerts: []}
 
