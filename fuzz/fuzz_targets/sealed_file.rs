@@ -1,4 +1,4 @@
-//! A sealed backup and the key files. Only an authentic file may open, and nothing may panic.
+//! An encrypted backup and the key files. Only an authentic file may open, and nothing may panic.
 #![no_main]
 
 use std::sync::LazyLock;

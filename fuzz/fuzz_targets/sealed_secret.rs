@@ -1,4 +1,4 @@
-//! A sealed secret. Bytes that were not sealed with the master key must not open.
+//! An encrypted secret. Bytes that were not encrypted with the master key must not decrypt.
 #![no_main]
 
 use chainfire::auth::seal::NONCE_BYTES;
@@ -14,7 +14,8 @@ fuzz_target!(
         if let Ok(secret) = master().open(bytes, &OF) {
             assert_eq!(sealed(secret.expose()), bytes, "somebody made a sealed secret");
         }
-        // Used as a secret, the input must survive sealing, and a corrupted seal must not open.
+        // Used as a secret, the input must survive encryption, and a corrupt ciphertext must not
+        // decrypt.
         let Ok(text) = std::str::from_utf8(bytes) else { return };
         let mut seal = sealed(text);
         assert_eq!(master().open(&seal, &OF).expect("it was sealed for this").expose(), text);

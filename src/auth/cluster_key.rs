@@ -5,7 +5,7 @@
 //! cluster_name = "chainfire"
 //! cluster_id = "32 hex digits"
 //! peer_secret = "64 hex digits"     # nodes sign their frames with it
-//! master_key = "64 hex digits"      # secrets at rest are sealed under it
+//! master_key = "64 hex digits"      # secrets at rest are encrypted under it
 //! ```
 //!
 //! During a key rotation, the file has a second pair of keys ([`SecondKeys`]). Afterwards it keeps
@@ -15,8 +15,8 @@
 //! access key of the user root, which every initial member can store in the state. The other signs
 //! the requests of a joining node.
 //!
-//! `cluster_id` identifies the file, and sealed secrets are bound to it. A cluster restored from a
-//! backup has its own identity but uses the same file.
+//! `cluster_id` identifies the file, and encrypted secrets are bound to it. A cluster restored from
+//! a backup has its own identity but uses the same file.
 
 use std::path::Path;
 
@@ -86,7 +86,7 @@ pub struct ClusterKey {
 pub struct SecondKeys {
     /// A peer secret with which other nodes may sign their frames.
     pub peer_secret: SecretKey,
-    /// A master key under which secrets may be sealed.
+    /// A master key under which secrets may be encrypted.
     pub master_key: MasterKey,
     /// Whether these keys will be used after the next step. Otherwise they are the previous keys.
     pub is_next: bool,
@@ -204,7 +204,7 @@ impl ClusterKey {
         self.accepted_keys().map(key).map(TokenKey::new).collect()
     }
 
-    /// Returns the keys that decrypt sealed files. New files are sealed with the first.
+    /// Returns the keys that decrypt encrypted files. New files are encrypted with the first.
     pub(super) fn file_keys(&self) -> Vec<Zeroizing<[u8; 32]>> {
         self.all_keys().map(|master| derive(master.expose(), FILE_LABEL, self.cluster_id)).collect()
     }

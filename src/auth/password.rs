@@ -1,8 +1,8 @@
 //! Passwords, for clients that cannot sign.
 //!
 //! A password is never used as a signing key, because one captured request would allow an offline
-//! dictionary attack. It is stored as a slow hash, which is sealed like a secret (`seal`), so that
-//! the log, the state and backups reveal nothing about it.
+//! dictionary attack. It is stored as a slow hash, which is encrypted like a secret (`seal`), so
+//! that the log, the state and backups reveal nothing about it.
 //!
 //! ```text
 //!   hash    hex of: salt: 16 bytes | Argon2id of the password: 32 bytes

@@ -4,9 +4,9 @@
 //! #retired_key = "64 hex digits"
 //! ```
 //!
-//! `keygen rotate` cannot know whether a data directory, snapshot or backup is still sealed under
-//! the old master key, so it keeps the key. A retired key only decrypts: nothing is sealed under it,
-//! and it authenticates no peer and no token.
+//! `keygen rotate` cannot know whether a data directory, snapshot or backup is still encrypted
+//! under the old master key, so it keeps the key. A retired key only decrypts: nothing is encrypted
+//! under it, and it authenticates no peer and no token.
 //!
 //! The lines are TOML comments because earlier releases refuse unknown fields and must be able to
 //! start with the same file.

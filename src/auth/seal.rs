@@ -1,5 +1,7 @@
 //! Encryption of secrets at rest: XChaCha20-Poly1305 under the cluster's master key.
 //!
+//! To *seal* is to encrypt and authenticate.
+//!
 //! A secret is sealed before it enters the log, so the log, the state, snapshots and backups
 //! contain none in clear text. A sealed secret is bound to its cluster, its key ID and its version.
 //! It cannot be decrypted as the secret of another key.

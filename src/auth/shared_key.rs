@@ -1,8 +1,8 @@
 //! A cluster key that `chainfire etcd` generates, and that members pass to each other.
 //!
 //! No operator keeps a copy, so a backup must be usable without it. Password hashes are therefore
-//! stored as etcd stores them, without encryption. Secrets of access keys stay sealed, and a backup
-//! never contains the cluster key.
+//! stored as etcd stores them, without encryption. Secrets of access keys stay encrypted, and a
+//! backup never contains the cluster key.
 
 use rand::CryptoRng;
 

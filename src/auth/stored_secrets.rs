@@ -1,16 +1,16 @@
-//! Decrypts the sealed secrets of a snapshot, without a running node.
+//! Decrypts the encrypted secrets of a snapshot, without a running node.
 
 use super::password::PASSWORD_ID;
 use super::{ClusterKey, SealedFor, SecretKey};
 use crate::types::AccessKey;
 use crate::types::access::Password;
 
-/// Returns the secret of an access key, or `None` if it was not sealed under `key`.
+/// Returns the secret of an access key, or `None` if it was not encrypted under `key`.
 pub(crate) fn access_key_secret(key: &ClusterKey, stored: &AccessKey) -> Option<SecretKey> {
     open(key, &stored.id, stored.version, &stored.sealed_secret)
 }
 
-/// Returns the hash of a password, or `None` if it was not sealed under `key`.
+/// Returns the hash of a password, or `None` if it was not encrypted under `key`.
 pub(crate) fn password_hash(key: &ClusterKey, stored: &Password) -> Option<SecretKey> {
     open(key, &format!("{PASSWORD_ID} {}", stored.user), stored.version, &stored.sealed_hash)
 }

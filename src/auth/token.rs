@@ -23,7 +23,7 @@ const MAC_BYTES: usize = 32;
 /// Maximum length of a token, in bytes.
 const TOKEN_BYTES_MAX: usize = 1_024;
 
-/// The credential that a client has presented. Append only.
+/// The credential that a client has presented. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PresentedCredential {
     /// The secret of an access key.

@@ -105,6 +105,7 @@ fn validate_granted(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
     Ok(())
 }
 
+/// Checks only the length of an encrypted secret. The state machine has no key to decrypt it.
 fn is_sealed(secret: &[u8]) -> bool {
     !secret.is_empty() && secret.len() <= SEALED_SECRET_BYTES_MAX
 }
@@ -220,6 +221,7 @@ fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
     }
 }
 
+/// Advances the day of last use of each of `keys` that still exists.
 fn note_use(tables: &AccessTables, day: u32, keys: &[String]) -> Vec<AccessEdit> {
     let used = keys.iter().filter_map(|id| tables.keys.get(id)).filter(|key| key.used_day < day);
     used.map(|key| AccessEdit::SetKey(AccessKey { used_day: day, ..AccessKey::clone(key) }))

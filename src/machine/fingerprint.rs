@@ -39,7 +39,7 @@ pub(super) fn fingerprint(command: &LogCommand) -> u64 {
                 &Operation::Access(AccessOperation::CreateKey { key: key.into(), now_seconds: 0 }),
             ))
         }
-        // Each attempt seals the password again, so the sealed hash is left out.
+        // Each attempt encrypts the password again, so the encrypted hash is left out.
         Some(Operation::Access(AccessOperation::SetPassword { user, password, adds_user })) => {
             let (user, adds_user) = (user.clone(), *adds_user);
             let password = password.as_ref().map(|_| Password {

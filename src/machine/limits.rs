@@ -52,7 +52,7 @@ impl Default for ApplyLimits {
     }
 }
 
-/// The limits on responses retained for retries. *Replicated:* every member uses
+/// The limits on responses retained for retries. Every member must use
 /// [`REPLICATED`](Self::REPLICATED); only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
@@ -111,7 +111,7 @@ impl ResponseBytes {
     }
 }
 
-/// How many signatures are kept. *Replicated:* every member uses [`REPLICATED`](Self::REPLICATED);
+/// How many signatures are kept. Every member must use [`REPLICATED`](Self::REPLICATED);
 /// only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignatureLimits {
@@ -132,7 +132,7 @@ impl SignatureLimits {
     };
 }
 
-/// The limits on the number of leases. *Replicated:* every member uses
+/// The limits on the number of leases. Every member must use
 /// [`REPLICATED`](Self::REPLICATED); only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseLimits {

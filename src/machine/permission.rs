@@ -13,8 +13,8 @@ use crate::types::{LogCommand, OperationError, Principal};
 
 use super::{Rules, StateView};
 
-/// Returns why the command is refused, if it is. `command` must be valid. *Replicated:* the text of
-/// the refusal, too, must be the same on every member.
+/// Returns why the command is refused, if it is. `command` must be valid. All members must agree on
+/// the result: the text of the refusal, too, must be the same on every member.
 pub(super) fn refusal<V: StateView>(
     view: &V,
     command: &LogCommand,

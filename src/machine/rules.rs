@@ -15,7 +15,7 @@ const FIRST_NAME_BYTES_MAX: usize = 128;
 /// The lowest lease ID. The storage uses the IDs below it for other records.
 const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
 
-/// What a request may contain.
+/// The limits on the size and contents of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// The command format.
@@ -34,7 +34,8 @@ impl Rules {
         txn_operations: TXN_OPERATIONS_MAX,
     };
 
-    /// What every member accepts in a command of `format`. *Replicated.*
+    /// Returns the limits that apply checks in a command of `format`. They must be the same on
+    /// every member.
     pub const fn of_format(format: u8) -> Self {
         match format {
             COMMAND_FORMAT_FIRST => Self { format, ..Self::DEFAULT },
@@ -46,6 +47,7 @@ impl Rules {
         }
     }
 
+    /// Returns whether these are the limits of command format 1, which release 0.1 wrote.
     pub(super) fn is_first_format(self) -> bool {
         self.format == COMMAND_FORMAT_FIRST
     }

@@ -28,7 +28,8 @@ use crate::types::{
     Compare, KeyRange, OperationError, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
 };
 
-/// The maximum number of changes since the scan that apply examines. *Replicated.*
+/// The maximum number of changes since the scan that apply examines. Must be the same on every
+/// member.
 const CHANGES_MAX: usize = 65_536;
 /// The maximum size of the results in one command.
 const RESULT_BYTES_MAX: usize = 60 * 1_024;

@@ -53,7 +53,7 @@ impl Method {
 pub trait ServiceRequest: Serialize + DeserializeOwned + Send + 'static {
     /// The response type.
     type Response: ServiceResponse;
-    /// Its methods by number. Append only.
+    /// Its methods. The position is the number on the wire, so add methods only at the end.
     const METHODS: &'static [Method];
 
     /// Returns the number of the called method.

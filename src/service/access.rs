@@ -1,9 +1,9 @@
 //! Calls that list and change users, roles and access keys.
 //!
 //! Any node accepts them. The node that receives a request for a new access key generates the
-//! secret and seals it, so the log contains only the sealed form. The secret is returned once, in
-//! the response. If that response is lost, a retry creates no second key and cannot return the
-//! secret. Its error names the key to remove.
+//! secret and encrypts it, so the log contains only the encrypted form. The secret is returned
+//! once, in the response. If that response is lost, a retry creates no second key and cannot return
+//! the secret. Its error names the key to remove.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ fn check_password_length(new: &NewPassword) -> Result<(), RequestError> {
     Err(RequestError::Invalid { reason })
 }
 
-/// Hashes and seals a password on a blocking thread.
+/// Hashes and encrypts a password on a blocking thread.
 async fn seal_password(
     keyring: &Arc<Keyring>,
     new: &NewPassword,
@@ -218,8 +218,8 @@ async fn seal_password(
     .await
 }
 
-/// Refuses operations that only nodes may propose: those that carry sealed secrets, and those that
-/// record the use of access keys.
+/// Refuses operations that only nodes may propose: those that carry encrypted secrets, and those
+/// that record the use of access keys.
 fn refuse_internal_operation(operation: &AccessOperation) -> Result<(), RequestError> {
     if matches!(
         operation,

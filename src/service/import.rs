@@ -1,7 +1,7 @@
 //! The requests of an exact import from etcd, as a native connection sends them.
 //!
-//! Steps are proposed unchanged. This node serves `Status` itself, seals the hash of a `Password`,
-//! and reassembles a step that is longer than one request.
+//! Steps are proposed unchanged. This node serves `Status` itself, encrypts the hash of a
+//! `Password`, and reassembles a step that is longer than one request.
 
 use tokio::time::Instant;
 

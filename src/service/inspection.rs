@@ -44,7 +44,8 @@ impl Session {
         Ok(self.backend.trusts_network)
     }
 
-    /// Returns the members that do not respond at their updated peer addresses.
+    /// Returns the members whose peer address was changed, and that do not respond at the new
+    /// address yet.
     pub async fn pending_moves(&self) -> Result<Vec<NodeId>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.raft.pending_moves().await)

@@ -73,7 +73,7 @@ impl SignedRequest {
     }
 }
 
-/// The identity by which retries of a write are deduplicated. Append only.
+/// The identity by which retries of a write are deduplicated. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RequestName {
     /// A write of a client's session.

@@ -9,6 +9,7 @@ use super::archive::ArchiveStatus;
 pub const READ_ONLY: &str =
     "the cluster is read-only; 'chainfire read-only off' allows writes again";
 
+/// The state of the cluster that an operator may have to act on, as one member knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Conditions {

@@ -42,8 +42,8 @@ impl std::fmt::Display for PeerAddress {
     }
 }
 
-/// Which nodes vote and which only receive the log. There are two voter sets while a joint change
-/// is in progress, otherwise one.
+/// Which nodes vote and which only receive the log. There are two voter sets while a joint
+/// consensus change is in progress, otherwise one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipConfig {
     /// The voter sets; a majority of each is a quorum.
@@ -61,7 +61,7 @@ pub struct LogEntry {
     pub payload: LogEntryPayload,
 }
 
-/// The content of an entry. Append only.
+/// The content of an entry. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogEntryPayload {
     /// The empty entry with which a new leader begins its term.

@@ -40,7 +40,7 @@ pub struct MemberUrls {
     pub is_plain: bool,
 }
 
-/// etcd's alarms. Append only.
+/// etcd's alarms. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Alarm {
     /// Writes that add data are refused.
@@ -49,7 +49,7 @@ pub enum Alarm {
     Corrupt,
 }
 
-/// A change of the records. Append only.
+/// A change of the records. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EtcdChange {
     /// Sets a member's peer URLs. A member that has not started yet is expected at the first URL.

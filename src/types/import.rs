@@ -9,16 +9,16 @@ use super::{LeaseId, Operation, Revision};
 /// The encoding version of a step that is sent in [pieces](ImportRequest::Piece).
 const STEP_VERSION: u8 = 1;
 
-/// Maximum number of changes or leases in one step. *Replicated.*
+/// Maximum number of changes or leases in one step. Must be the same on every member.
 pub const STEP_ITEMS_MAX: usize = 8_192;
-/// Maximum number of member IDs in a mark. *Replicated.*
+/// Maximum number of member IDs in a mark. Must be the same on every member.
 pub const SOURCE_MEMBERS_MAX: usize = 32;
 
 /// Why other requests are refused during an import.
 pub const IN_PROGRESS: &str = "an import from etcd is in progress or was interrupted; run \
     'chainfire import' again to finish it, or 'chainfire import --abandon'";
 
-/// One step of an import, as the log stores it. Append only.
+/// One step of an import, as the log stores it. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Mark a store as importing. It must be empty, or unchanged since an earlier import.
@@ -63,14 +63,14 @@ pub enum Step {
     Abandon,
 }
 
-/// A request from an importer to a node. Append only.
+/// A request from an importer to a node. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImportRequest {
     /// Apply a step.
     Step(Step),
     /// Return the [`Mark`].
     Status,
-    /// Set a password by its bcrypt hash. The node seals it and proposes an access operation.
+    /// Set a password by its bcrypt hash. The node encrypts it and proposes an access operation.
     Password {
         /// An existing user.
         user: String,

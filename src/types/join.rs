@@ -35,7 +35,7 @@ pub struct JoinRequest {
     pub command_format: u8,
 }
 
-/// The role that a node gets by joining. Append only.
+/// The role that a node gets by joining. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinTarget {
     /// A voter, which counts in quorums.
@@ -44,7 +44,7 @@ pub enum JoinTarget {
     Learner,
 }
 
-/// The phases of a join. Append only.
+/// The phases of a join. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinPhase {
     /// The node is receiving a snapshot, and every member retains its log from that snapshot on.
@@ -224,7 +224,7 @@ impl NodeRegistry {
     }
 }
 
-/// A change of the [`NodeRegistry`] that goes through the log. Append only.
+/// A change of the [`NodeRegistry`] that goes through the log. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterOperation {
     /// Start a join, or find the one with the same nonce.
@@ -304,7 +304,7 @@ pub enum ClusterOperation {
     },
 }
 
-/// The response to a [`ClusterOperation`]. Append only.
+/// The response to a [`ClusterOperation`]. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterOperationResponse {
     /// The response to `StartJoin` and `ExpectJoin`.

@@ -7,8 +7,8 @@ use super::{ClusterId, JoinRecord, JoinRequest, JoinTarget, JoinTicket, LogId, N
 #[doc(hidden)]
 pub use super::deprecated::{ClusterReply, Standing};
 
-/// A request that reads or changes the membership. Nodes are specified by ID or by name. Append
-/// only.
+/// A request that reads or changes the membership. Nodes are specified by ID or by name. Add
+/// variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterRequest {
     /// Join the cluster.
@@ -92,7 +92,7 @@ pub enum ClusterRequest {
     FinishUpgrade,
 }
 
-/// The response to a [`ClusterRequest`]. Append only.
+/// The response to a [`ClusterRequest`]. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterResponse {
     /// The response to `Join`.
@@ -116,7 +116,7 @@ pub enum ClusterResponse {
     },
 }
 
-/// Whether a node is a member. Append only.
+/// Whether a node is a member. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipStatus {
     /// It is a member, and no join of it is in progress.

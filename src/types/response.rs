@@ -71,9 +71,9 @@ pub enum OperationResponse {
     Access(AccessOperationResponse),
     /// The response to a change of the registry of nodes.
     Cluster(ClusterOperationResponse),
-    /// The response to a staged delete, which is visible to all readers but still being written to
-    /// disk. The delete's own response replaces it when the delete has finished. Clients never
-    /// receive this variant.
+    /// The interim response to a staged delete: a large delete that all readers see at once, but
+    /// that is written to disk in steps. The delete's own response replaces it when the delete has
+    /// finished. Clients never receive this variant.
     DeleteStaged {
         /// The delete's revision.
         revision: u64,

@@ -1,4 +1,7 @@
-//! The parts of a snapshot that is streamed from one database into another. Append only.
+//! The parts of a snapshot that is streamed from one database into another.
+//!
+//! A *piece* is what one request transfers. It holds one or more *chunks*, the checksummed units of
+//! the snapshot format. These types are encoded by position, so add fields only at the end.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

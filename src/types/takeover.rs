@@ -1,4 +1,5 @@
-//! The messages that members exchange while they take over an etcd cluster. Append only.
+//! The messages that members exchange while they take over an etcd cluster. Add variants only at
+//! the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

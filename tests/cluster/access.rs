@@ -306,7 +306,8 @@ async fn a_retried_key_creation_creates_one_key_and_returns_its_secret_once() {
     assert!(again.contains(&advice) && !again.contains(&key.secret_access_key), "{again}");
     assert_eq!(root.access().keys_of("ann").await.expect("root has permission").len(), 1);
 
-    // A client cannot supply its own sealed secret, either as an access change or as a plain write.
+    // A client cannot supply its own encrypted secret, either as an access change or as a plain
+    // write.
     let key = AccessKey {
         id: "CF00".into(),
         user: "ann".into(),

@@ -317,7 +317,7 @@ async fn a_sealed_backup_opens_only_with_its_clusters_key_file() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
     fs::create_dir(&directory).expect("created");
-    // This backup predates sealing. It still counts toward `keep`.
+    // This backup predates encryption. It still counts toward `keep`.
     let old = directory.join(format!("{}-20200101T000000Z.snap", cluster.nodes[0].name));
     fs::write(&old, "an old one").expect("written");
     let config = format!(

@@ -16,7 +16,9 @@ use tokio::runtime::Handle;
 use crate::cluster::harness::{Cluster, Holds, Link, Load, Node, Proxy, sleep_for};
 use crate::cluster::join::{join_of, put_all};
 
-/// The phases in order, each with a failpoint that lies in it.
+/// The phases in order, each with a failpoint that lies in it. The first three *seed* the node,
+/// that is, give it a snapshot before it becomes a member. The last is the joint consensus through
+/// which it becomes a voter.
 const PHASES: [(&str, &str); 7] = [
     ("exporting", "snapshot.in_export"),
     ("transferring", "snapshot.piece"),
@@ -202,6 +204,8 @@ impl JoinFixture {
             self.client.cluster().move_leader(to.clone()).await.ok()
         })
         .await;
+        // The key does not exist. A linearizable read returns only once the member knows the new
+        // leader and has caught up with it.
         for member in 0..self.initial_members {
             self.cluster.client_of(member).get("led").await.expect("a response");
         }
@@ -226,8 +230,8 @@ impl JoinFixture {
         .await
     }
 
-    /// Checks that the node is a voter, all joins have finished, and no log hold or partial
-    /// snapshot remains.
+    /// Checks that the node is a voter, all joins have finished, and no partial snapshot remains.
+    /// No join may still have a `held_index`, which stops the members from purging their logs.
     async fn check_nothing_is_left(&self, name: &str, index: usize) {
         let members = self.client.cluster().members().await.expect("a response");
         let roles: Vec<_> = members.iter().map(|it| (it.name.as_str(), it.role)).collect();
@@ -252,6 +256,7 @@ impl JoinFixture {
         .await;
         let pieces = std::fs::read_dir(data_dir.join("incoming")).expect("a directory").count();
         assert_eq!(pieces, 0, "pieces of a snapshot remain");
+        // A streamed snapshot is loaded into this directory, until it is complete and installed.
         assert!(!data_dir.join("state/0").exists(), "a partial stream remains");
     }
 }

@@ -19,7 +19,8 @@ async fn fill(client: &Client, prefix: &str) {
     put_concurrently(client, (0..KEYS).map(pair)).await;
 }
 
-/// The database file of the current epoch.
+/// Returns the state's database file. Each installed snapshot gets a new numbered directory, an
+/// *epoch*, and the file `state/CURRENT` holds the number of the one in use.
 fn state_file(data_dir: &Path) -> PathBuf {
     let current = fs::read_to_string(data_dir.join("state/CURRENT")).expect("an epoch is current");
     let (epoch, _) = current.split_once(' ').expect("a number and a checksum");
@@ -208,7 +209,7 @@ async fn a_diverged_member_serves_no_snapshot() {
     check_healthy(&mut cluster, 2).await;
 }
 
-/// In this case, the guide says to save each member's state to find out which one is correct.
+/// docs/operations/repair.md has the operator save each member's state to find the correct one.
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_member_serves_a_snapshot_when_no_state_has_a_majority() {

@@ -92,7 +92,7 @@ async fn data_and_backups_open_after_two_rotations_without_a_restart() {
     restored.start_all();
     assert_eq!(dump(&restored.client()).await.expect("read"), expected);
 
-    // Once the secrets are sealed again, the fields that earlier releases read are sufficient.
+    // Once the secrets are encrypted again, the fields that earlier releases read are sufficient.
     cluster.nodes[0].wait_logged("every secret is sealed under the new master key").await;
     assert!(cluster.nodes[0].terminate().success());
     let fields: toml::Table = fs::read_to_string(&file).expect("read").parse().expect("TOML");

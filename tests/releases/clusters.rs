@@ -1,4 +1,4 @@
-//! Clusters of 8844516 whose members were all killed, and are migrated independently.
+//! Clusters of release 0.1 whose members were all killed, and are migrated independently.
 
 use std::process::Command;
 
@@ -58,7 +58,7 @@ fn a_backlog_of_the_previous_release_is_merged_across_kills() {
     assert!(!site.path("b/state/2/backlog.snap").exists());
 }
 
-/// 8844516 applied most of the log on b and nothing of it on c.
+/// Release 0.1 applied most of the log on b and nothing of it on c.
 #[test]
 fn an_old_entry_has_the_same_result_whichever_build_applies_it() {
     let site = Site::unpack("8844516-cluster");

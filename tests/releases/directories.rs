@@ -56,6 +56,8 @@ fn a_stopped_and_a_killed_node_of_98a12fe_open_and_finish_the_upgrade() {
     }
 }
 
+/// A staged delete is a large delete that is written to disk in steps. The node was killed between
+/// two of them.
 #[test]
 fn a_staged_delete_of_9167f3d_is_completed() {
     let site = open("9167f3d-staged");

@@ -1,11 +1,16 @@
 //! A member's record of its recent history and of the archive. It survives actor restarts.
+//!
+//! A *mark* records the log index, revision and state hash that the member had at a certain time. A
+//! *chain* is an archived snapshot with the archived log that follows it, up to the next gap. A
+//! `LogName` is the name of an archived log object, which includes its first and last index.
 
 use std::ops::RangeInclusive;
 
 use crate::storage::archive::{Archive, Chain, LogName, Mark};
 use crate::types::archive::{ArchiveStatus, Point};
 
-/// The maximum number of marks. Half of them cover at least 27 minutes.
+/// The maximum number of marks. When it is reached, every second mark in the older half is dropped.
+/// The newer half covers at least 27 minutes, at one mark per 100 ms.
 const MARKS_MAX: usize = 32_768;
 
 /// The maximum number of ranges in a status.
@@ -15,7 +20,7 @@ const RANGES_MAX: usize = 100;
 #[derive(Default)]
 pub(in crate::actors) struct Timeline {
     marks: Vec<Mark>,
-    /// No mark has been dropped from this position on.
+    /// The offset in `marks` at which the thinned-out part ends. No later mark has been dropped.
     thinned: usize,
 }
 
@@ -27,8 +32,8 @@ pub(in crate::actors) struct Progress {
     pub(super) archive: Option<Archive>,
     /// The restorable chains, as of the last full listing.
     pub(super) chains: Vec<Chain>,
-    /// The end of the archived log. Its `first` is the first entry after the last gap or full
-    /// listing.
+    /// The newest run of consecutive entries in the archive, which may span several objects. It
+    /// begins after the last gap, or after the last full listing of the archive.
     pub(super) tail: Option<LogName>,
     /// The size of the log after the newest snapshot.
     pub(super) log_bytes: u64,

@@ -109,7 +109,8 @@ impl Archiver {
         progress.needs_snapshot || progress.log_bytes > state_bytes.max(LOG_BYTES_MIN)
     }
 
-    /// Returns whether the newest snapshot is complete, sealed as configured, and recent or unchanged.
+    /// Returns whether the newest snapshot is complete, encrypted as configured, and recent or
+    /// unchanged.
     async fn has_current_snapshot(
         &self,
         archive: &Archive,

@@ -1,7 +1,7 @@
 //! The keys that verify requests, and the secrets that they are derived from.
 //!
-//! Every node with a cluster key has a [`Keyring`]. It unseals the secrets of active access keys,
-//! caches the signing keys derived from them, and seals new secrets. It reads the view that the
+//! Every node with a cluster key has a [`Keyring`]. It decrypts the secrets of active access keys,
+//! caches the signing keys derived from them, and encrypts new secrets. It reads the view that the
 //! auth actor publishes, so a deactivated access key stops working at the next frame or request.
 //!
 //! Besides the users' access keys there is one more, [`NODE_KEY_ID`]. It is used by machines that
@@ -32,7 +32,7 @@ use crate::rpc::transport::{SessionKeys, SessionUser};
 use crate::types::access::{AccessOperation, KeyLimits, Password, Resealed};
 use crate::types::{AccessKey, AccessTables, Principal};
 
-/// The maximum number of secrets of each kind that one command reseals.
+/// The maximum number of secrets of each kind that one command re-encrypts.
 const RESEAL_BATCH_MAX: usize = 256;
 
 /// The version of a secret that was never replaced. An access key ID keeps one secret for its whole
@@ -59,7 +59,7 @@ impl Keyring {
         Self { cluster, views, cache: KeyCache::random(rng), token_keys }
     }
 
-    /// Returns a keyring without users, which seals the secrets of a state that is being built.
+    /// Returns a keyring without users, which encrypts the secrets of a state that is being built.
     pub fn offline(cluster: ClusterKey) -> Self {
         let (_, views) = watch::channel(Arc::new(AuthView::new(Arc::default())));
         Self::new(cluster, views, &mut crate::entropy::source())
@@ -155,14 +155,14 @@ impl Keyring {
         is_same.then_some(presented)
     }
 
-    /// Hashes and seals a password. This takes as long as logging in with it.
+    /// Hashes and encrypts a password. This takes as long as logging in with it.
     pub fn seal_password(&self, user: &str, password: &str, rng: &mut impl CryptoRng) -> Password {
         let mut salt = [0; SALT_BYTES];
         rng.fill_bytes(&mut salt);
         self.seal_hash(user, &password::hash(password, salt), rng)
     }
 
-    /// Seals a password of which only the hash is known.
+    /// Encrypts a password of which only the hash is known.
     pub fn seal_hash(&self, user: &str, hash: &SecretKey, rng: &mut impl CryptoRng) -> Password {
         let (mut nonce, mut version) = ([0; NONCE_BYTES], [0; 8]);
         rng.fill_bytes(&mut nonce);
@@ -200,7 +200,7 @@ impl Keyring {
         is_active.then(|| SessionUser { principal: Principal(name.to_owned()), access_key_id })
     }
 
-    /// Returns an access key of `user` for these credentials, with its secret sealed.
+    /// Returns an access key of `user` for these credentials, with its secret encrypted.
     pub fn seal(
         &self,
         credentials: &Credentials,
@@ -222,14 +222,14 @@ impl Keyring {
         }
     }
 
-    /// Returns root's first access key. Each call seals it with a new nonce.
+    /// Returns root's first access key. Each call encrypts it with a new nonce.
     pub(crate) fn root_key(&self, rng: &mut impl CryptoRng) -> AccessKey {
         let key = self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng);
         // It counts as used, because a new cluster is set up with it.
         AccessKey { used_day: today(), ..key }
     }
 
-    /// Returns whether access keys exist and the cluster key unseals none of them.
+    /// Returns whether access keys exist and the cluster key decrypts none of them.
     pub(super) fn unseals_no_key(&self, tables: &AccessTables) -> bool {
         !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
     }
@@ -241,7 +241,7 @@ impl Keyring {
         self.cluster.is_shared() && tables.passwords.values().all(opens)
     }
 
-    /// Returns whether there is a previous master key, under which secrets may still be sealed.
+    /// Returns whether there is a previous master key, under which secrets may still be encrypted.
     pub(super) fn is_replacing(&self) -> bool {
         self.cluster.second.as_ref().is_some_and(|second| !second.is_next)
     }
@@ -251,8 +251,9 @@ impl Keyring {
         self.cluster.former_keys().next().is_some()
     }
 
-    /// Returns an operation that reseals secrets from a former master key under the current one, or
-    /// `None` if there are no such secrets. It includes only as many as fit into one command.
+    /// Returns an operation that re-encrypts secrets from a former master key under the current
+    /// one, or `None` if there are no such secrets. It includes only as many as fit into one
+    /// command.
     pub(super) fn resealed(
         &self,
         tables: &AccessTables,
@@ -282,7 +283,7 @@ impl Keyring {
         is_any.then_some(AccessOperation::Reseal { keys, passwords })
     }
 
-    /// Unseals the secret of `key` with this cluster's master key.
+    /// Decrypts the secret of `key` with this cluster's master key.
     pub(super) fn open(&self, key: &AccessKey) -> Result<SecretKey, UnsealError> {
         let of = self.sealed_for(&key.id, key.version);
         self.cluster.open(&key.sealed_secret, &of)
@@ -293,7 +294,7 @@ impl Keyring {
     }
 }
 
-/// Returns the ID that a password is sealed for. It never collides with an access key ID.
+/// Returns the ID that a password is encrypted for. It never collides with an access key ID.
 fn password_id(user: &str) -> String {
     format!("{PASSWORD_ID} {user}")
 }

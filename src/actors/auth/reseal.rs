@@ -1,8 +1,8 @@
-//! Reseals secrets under the new master key during a rotation of the cluster key.
+//! Re-encrypts secrets under the new master key during a rotation of the cluster key.
 //!
 //! The leader starts as soon as its own key file makes the new key current. By then every member
-//! accepts that key. Secrets under a retired key are resealed too. They come from an old backup, or
-//! from a rotation whose restarts were skipped.
+//! accepts that key. Secrets under a retired key are re-encrypted too. They come from an old
+//! backup, or from a rotation whose restarts were skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 /// The interval at which this node checks whether it is the leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reseals secrets for as long as the node runs. There is nothing to do without a former key.
+/// Re-encrypts secrets for as long as the node runs. There is nothing to do without a former key.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: AccessWatch) {
     // Operators wait for the log line in step 2, so an earlier rotation must not produce it.
     let mut is_done = !keyring.is_replacing();
@@ -38,7 +38,7 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: Acc
                     sleep(PAUSE).await;
                 }
             }
-            // The leader reseals them.
+            // The leader re-encrypts them.
             Some(_) => sleep(PAUSE).await,
             None => {
                 if !is_done && tables.revision > 0 {

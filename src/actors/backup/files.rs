@@ -28,7 +28,8 @@ use crate::storage::snapshot::{SnapshotHeader, SnapshotReader};
 
 const SUFFIX: &str = ".snap";
 const SEALED_SUFFIX: &str = ".sealed";
-/// The suffixes of finished backups. Both count, because sealing may have been switched on or off.
+/// The suffixes of finished backups. Both count, because encryption may have been switched on or
+/// off.
 const FINISHED: &[&str] = &[SUFFIX, SEALED_SUFFIX];
 const UNFINISHED: &str = ".unfinished";
 /// The size of the copy buffers.
@@ -43,9 +44,9 @@ pub(super) struct Files {
     prefix: String,
     /// The number of backups to keep.
     keep: usize,
-    /// Decrypts sealed files, even after sealing was switched off.
+    /// Decrypts encrypted files, even after encryption was switched off.
     key: Option<ClusterKey>,
-    /// Whether new files are sealed.
+    /// Whether new files are encrypted.
     seals: bool,
     data_dir: PathBuf,
     /// Loaded on first use, which happens on a thread that may block.
@@ -136,8 +137,8 @@ impl Files {
         MutexGuard::map(self.catalog.lock(), |catalog| catalog.get_or_insert_with(load))
     }
 
-    /// Returns the cluster key if new files are sealed. Configuration validation ensures that there
-    /// is one.
+    /// Returns the cluster key if new files are encrypted. Configuration validation ensures that
+    /// there is one.
     fn seal(&self) -> Option<&ClusterKey> {
         self.key.as_ref().filter(|_| self.seals)
     }

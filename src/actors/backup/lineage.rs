@@ -11,14 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ClusterId, StoreRegistry};
 
-/// A date further in the future than this is wrong. The slack is needed because a name collision
-/// moves a date by a second.
+/// How far in the future a backup's date may be before it is ignored as wrong. A correct date can
+/// be slightly ahead: it is part of the file name, and is moved forward by a second if that name is
+/// taken.
 const FUTURE_SLACK: Duration = Duration::from_secs(5);
 
 /// This node's store, after a linearizable read.
 pub(super) struct Store {
     pub(super) cluster_id: ClusterId,
     pub(super) applied_index: u64,
+    /// The store ID and the members' incarnations, which distinguish this store from others.
     pub(super) registry: StoreRegistry,
 }
 
@@ -30,7 +32,7 @@ pub(super) enum Lineage {
     /// A backup of another store, or of a state later than the one that this store was rolled back
     /// to.
     Foreign,
-    /// Corrupt, in a newer format, or sealed with an unknown key.
+    /// Corrupt, in a newer format, or encrypted with an unknown key.
     Unreadable,
     /// Too short to hold any data.
     Empty,
@@ -42,8 +44,9 @@ impl Store {
         let ours = &self.registry;
         let is_same_store = match ours.store_id.zip(theirs.store_id) {
             Some((ours, theirs)) => ours == theirs,
-            // There is no store ID before command format 4. An incarnation serves instead, because
-            // it is random and registered in only one store.
+            // There is no store ID before command format 4. Compare the members' incarnations
+            // instead, the random numbers that identify their data directories. Each is registered
+            // in only one store, so one match is proof.
             None => {
                 theirs.incarnations.iter().any(|(id, it)| ours.incarnations.get(id) == Some(it))
             }

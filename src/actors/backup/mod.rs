@@ -71,7 +71,7 @@ pub struct BackupArgs {
     pub config: BackupConfig,
     /// The directory that holds the catalog.
     pub data_dir: PathBuf,
-    /// Decrypts sealed files, and seals new ones if that is configured.
+    /// Decrypts encrypted files, and encrypts new ones if that is configured.
     pub cluster_key: Option<ClusterKey>,
     /// Counts backups.
     pub metrics: NodeMetrics,

@@ -2,6 +2,9 @@
 //!
 //! A watch holds no events, only a bounded list of the revisions that touched its keys. If its
 //! caller is slow, it reads the history from its position, like a watch that starts in the past.
+//!
+//! The *hub* (`WatchHub`) dispatches the node's changes to all its watches. It does so by recording
+//! each revision in the watches whose keys it changed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,8 +15,8 @@ use tokio::sync::Notify;
 
 use crate::types::{CreateWatch, KeyRange, Principal, Revision, WatchId};
 
-/// The ready queue is cleared of closed watches when it exceeds twice the number of open watches by
-/// this many.
+/// A watch that is closed stays in the ready queue, because removing it takes a scan. The queue is
+/// scanned once it is longer than twice the number of open watches plus this number.
 const CLOSED_MAX: usize = 1_024;
 
 /// How many revisions a watch records before it falls back to reading the history.
@@ -26,7 +29,8 @@ pub(crate) struct Watch {
     pub(crate) prev_kv: bool,
     pub(crate) skip_puts: bool,
     pub(crate) skip_deletes: bool,
-    /// Its position in its list in the index. Only the index changes it.
+    /// Its offset in the list of the `WatchIndex` that holds it, so that it can be removed without
+    /// a search. Only the index changes it.
     pub(super) slot: AtomicUsize,
     /// The compact revision when the watch was created. Later compactions do not cancel it while
     /// the history is still stored.
@@ -42,7 +46,7 @@ pub(super) enum Position {
     /// The watch is in sync: it has delivered everything that the hub has dispatched, except for
     /// these revisions.
     Touched(VecDeque<u64>),
-    /// The watch is reading the history, starting with this change.
+    /// The watch is behind: it must read the history, starting with this change.
     Behind(Revision),
 }
 

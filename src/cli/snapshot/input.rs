@@ -1,4 +1,4 @@
-//! Opens a snapshot, however it was saved: by Chainfire, by etcdctl, or as a sealed backup.
+//! Opens a snapshot, however it was saved: by Chainfire, by etcdctl, or as an encrypted backup.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -92,8 +92,8 @@ pub(super) async fn open_unverified(
     }
 }
 
-/// Opens a snapshot file. A sealed backup is decrypted into an anonymous file in `scratch`, so that
-/// no plaintext outlasts the process.
+/// Opens a snapshot file. An encrypted backup is decrypted into an anonymous file in `scratch`, so
+/// that no plaintext outlasts the process.
 fn open(
     path: &Path,
     key: Option<&ClusterKey>,

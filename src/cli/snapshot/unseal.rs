@@ -1,4 +1,4 @@
-//! `snapshot unseal`: decrypts a sealed backup into a snapshot file.
+//! `snapshot unseal`: decrypts an encrypted backup into a snapshot file.
 
 use std::env::temp_dir;
 use std::fs;

@@ -141,6 +141,7 @@ impl Input {
     }
 
     /// Returns each pair, and at most one error, which comes last.
+    // A node starts threads through its supervisor's `Tasks`. The command line has none.
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     fn pairs(self) -> mpsc::Receiver<Result<Numbered, CommandError>> {
         let (sender, pairs) = mpsc::channel(LINES_AHEAD);

@@ -35,7 +35,7 @@ pub enum Authentication {
 pub struct AccessOptions {
     /// Whether etcd requires a user.
     pub authentication: Authentication,
-    /// Decrypts sealed passwords and access keys.
+    /// Decrypts encrypted passwords and access keys.
     pub cluster_key: Option<ClusterKey>,
     /// The password of root, who is created if necessary.
     pub root_password: Option<SecretKey>,

@@ -57,7 +57,8 @@ impl Verifier {
         self.rules.authorities.last().map_or("", String::as_str)
     }
 
-    /// Returns the address to sign for, when a request came through a forwarded port.
+    /// Returns the node's own `HOST:PORT`, which the client must sign for, if the request's `Host`
+    /// is another address, as it is behind a forwarded port.
     #[cfg(feature = "console")]
     pub(super) fn authority_behind(&self, headers: &HeaderMap) -> Option<&str> {
         let host = forwarded::literal_host(headers)?;
@@ -77,7 +78,8 @@ impl Verifier {
         self.keyring.as_ref().is_none_or(|keyring| keyring.has_users())
     }
 
-    /// Verifies a request. When the request is refused, the rest of its body stays in `body`.
+    /// Reads a request and verifies its signature. When the request is refused, the rest of its
+    /// body stays in `body`.
     pub(super) async fn open(
         &self,
         head: &Parts,

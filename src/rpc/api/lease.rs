@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::rpc::sizes::{PART_BYTES, WireSize};
 use crate::types::{LeaseId, LeaseStatus};
 
-/// A lease request. Append only.
+/// A lease request. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseRequest {
     /// Renew leases. Many renewals share one log entry. As in etcd, any user may renew any lease,
@@ -28,7 +28,7 @@ pub enum LeaseRequest {
     },
 }
 
-/// The response to a [`LeaseRequest`]. Append only.
+/// The response to a [`LeaseRequest`]. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseResponse {
     /// The response to `KeepAlive`: the new TTL of each lease in seconds, in request order. It is 0

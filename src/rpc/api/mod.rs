@@ -113,7 +113,8 @@ pub trait Store {
     async fn health() -> Result<Vec<MemberHealth>, RequestError>;
     /// Returns this node's HTTP address as `SCHEME://HOST:PORT`, or `None` if it serves no console.
     async fn console() -> Result<Option<String>, RequestError>;
-    /// Executes a request of an exact import from etcd, once.
+    /// Executes one request of an exact import, which copies etcd's keys with their revisions,
+    /// versions and leases. A retry with the same request ID is not applied again.
     async fn import(
         request_id: RequestId,
         request: ImportRequest,
@@ -121,20 +122,24 @@ pub trait Store {
     /// Returns this node's backups that its store does not descend from.
     async fn foreign_backups() -> Result<Option<ForeignBackups>, RequestError>;
 
-    /// Returns whether the node runs with `ETCD_TRUST_NETWORK`.
+    /// Returns whether the node runs with `ETCD_TRUST_NETWORK=true`, and so trusts everybody who
+    /// can reach its ports.
     async fn trusts_network() -> Result<bool, RequestError>;
 
-    /// Returns the members that do not respond at their updated peer addresses.
+    /// Returns the members whose peer address was changed, and that do not respond at the new
+    /// address yet.
     async fn pending_moves() -> Result<Vec<NodeId>, RequestError>;
-    /// Like `snapshot_open`, but without a file on the node. Returns `None` if that call must be
-    /// used.
+    /// Opens a snapshot that is streamed directly from the database, so that the node writes no
+    /// file. Returns `None` if the node cannot stream one. The caller then uses `snapshot_open`.
     async fn stream_open() -> Result<Option<StreamHead>, RequestError>;
-    /// Reads a piece of a stream that was opened on the same node.
+    /// Reads the next chunks of a snapshot stream that was opened on the same node.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
-    /// Returns the conditions of the store, as this node knows them.
+    /// Returns whether the cluster is read-only, which members a takeover from etcd still awaits,
+    /// and the status of the archive, as this node knows them.
     async fn conditions() -> Result<Conditions, RequestError>;
     /// Refuses or allows writes in the whole cluster.
     async fn set_read_only(request_id: RequestId, is_read_only: bool) -> Result<(), RequestError>;
-    /// Returns the store's point in history at a given time, if this node still has a record of it.
+    /// Returns the log index and revision that the store had at a Unix time, if this node still has
+    /// a record of them.
     async fn point_at(time_ms: u64) -> Result<Option<Point>, RequestError>;
 }

@@ -16,7 +16,7 @@ pub struct SnapshotOpenRequest {
     pub least_index: Option<u64>,
 }
 
-/// The response to opening a snapshot. Append only.
+/// The response to opening a snapshot. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotOpened {
     /// The snapshot is still being written. Retry with this index.
@@ -56,7 +56,7 @@ pub struct SnapshotReadRequest {
     pub offset_bytes: u64,
 }
 
-/// A piece of a snapshot.
+/// The bytes of a snapshot file that one read returns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotPiece {
     /// CRC-32 of `bytes`.

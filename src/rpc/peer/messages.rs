@@ -200,7 +200,7 @@ pub struct AppliedWrite {
     pub response: OperationResponse,
 }
 
-/// A node's state hash after a log entry. Append only.
+/// A node's state hash after a log entry. Add fields only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashReport {
     /// The hash, or `None` if the entry is not applied yet or was applied too long ago.
@@ -376,7 +376,7 @@ impl CallError for PeerRefusal {
     }
 }
 
-/// The calls on the port for peers. Append only.
+/// The calls on the port for peers. Add methods only at the end.
 #[tarpc::service]
 pub trait Peer {
     /// Appends entries to the log; without entries, a heartbeat.

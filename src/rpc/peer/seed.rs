@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{LogId, NodeId, Vote};
 
-/// The vote, the state and the snapshots of a node. Append only.
+/// The vote, the state and the snapshots of a node. Add fields only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotStatus {
     /// The node's vote. It refuses a snapshot that comes with an older one.
@@ -37,7 +37,7 @@ pub struct SnapshotName {
     pub size_bytes: u64,
 }
 
-/// Asks a node to send a snapshot to a node that is not a member. Append only.
+/// Asks a node to send a snapshot to a node that is not a member. Add fields only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedRequest {
     /// Identifies the transfer: a second request with the same join ID and target refers to the
@@ -53,7 +53,7 @@ pub struct SeedRequest {
     pub purged_index: Option<u64>,
 }
 
-/// The progress of a transfer. Append only.
+/// The progress of a transfer. Add fields only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedReport {
     /// The current phase.
@@ -64,7 +64,7 @@ pub struct SeedReport {
     pub sent_bytes: u64,
 }
 
-/// The phases of a transfer. Append only.
+/// The phases of a transfer. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SeedPhase {
     /// The snapshot is being written.
@@ -79,7 +79,7 @@ pub enum SeedPhase {
     Failed(SeedFailure),
 }
 
-/// Why a transfer failed. Append only.
+/// Why a transfer failed. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SeedFailure {
     /// The source could not write a snapshot, because its disk is full or broken.

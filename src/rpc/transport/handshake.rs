@@ -59,7 +59,7 @@ const HEADER_BYTES: usize = MAGIC.len() + 2 + 2;
 const BODY_BYTES_MAX: usize = HANDSHAKE_BYTES_MAX - HEADER_BYTES;
 
 /// The kind of traffic that a connection between two nodes carries. Each kind has its own
-/// connection, so that none waits behind another. Append only.
+/// connection, so that none waits behind another. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Lane {
     /// Votes, heartbeats, forwarded requests and read-index rounds: small and urgent.
@@ -90,7 +90,8 @@ impl Lane {
     }
 }
 
-/// The first message of the connecting side, with which it identifies itself. Append only.
+/// The first message of the connecting side, with which it identifies itself. Add variants only at
+/// the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hello {
     /// A client.
@@ -191,7 +192,7 @@ impl From<Identity> for NodeInfo {
     }
 }
 
-/// The response to a [`Hello`]. Append only.
+/// The response to a [`Hello`]. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandshakeResponse {
     /// Frames may follow.

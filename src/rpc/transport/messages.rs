@@ -2,7 +2,8 @@
 //!
 //! [`RequestFrame`] and [`ResponseFrame`] are sent, encoded in postcard. They contain the number of
 //! the call, the remaining time until its deadline, and the request or response of the service.
-//! Both are append only, and golden tests pin their bytes. tarpc's trace context is not sent.
+//! Add variants and fields only at the end, because they are encoded by position. Golden tests pin
+//! their bytes. tarpc's trace context is not sent.
 //!
 //! A message of a newer release costs at most its own call. A call with an unknown method, variant or
 //! field is not executed and gets the response "unsupported". Unknown fields at the end of a response

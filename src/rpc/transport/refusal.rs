@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::error::stale_start;
 use crate::types::{ClusterId, NodeId};
 
-/// Why a connection was refused. Append only.
+/// Why a connection was refused. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The node belongs to another cluster.

@@ -199,7 +199,7 @@ impl Archive {
             .map_err(self.bucket.failed(&path))
     }
 
-    /// Returns the verified contents of an object, and whether it is sealed.
+    /// Returns the verified contents of an object, and whether it is encrypted.
     pub async fn get<T: DeserializeOwned + Send + 'static>(
         &self,
         name: Name,

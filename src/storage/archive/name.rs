@@ -11,6 +11,7 @@ pub enum Name {
     Log(LogName),
 }
 
+/// The name of an archived log object, which gives the range of its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogName {
     pub last: u64,

@@ -1,4 +1,4 @@
-//! The encoding of an object. With a cluster key, all of it is wrapped in a sealed file.
+//! The encoding of an object. With a cluster key, all of it is wrapped in an encrypted file.
 //!
 //! ```text
 //!   "chfrarch" | length: u32 LE | LZ4 block of envelope 1 of (store ID, name, contents)
@@ -35,7 +35,7 @@ pub struct LogObject {
     pub marks: Vec<Mark>,
 }
 
-/// A point, and the hash that the state had there.
+/// A log index with its revision and time, and the state hash at that index.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Mark {
     pub point: Point,
@@ -60,7 +60,7 @@ pub(super) fn encode(
     sealed
 }
 
-/// Returns the contents, and whether they were sealed.
+/// Returns the contents, and whether they were encrypted.
 pub(super) fn decode<T: DeserializeOwned>(
     store: StoreId,
     name: Name,

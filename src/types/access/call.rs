@@ -12,7 +12,7 @@ use crate::types::{KeyRange, RequestId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessRequest {
     /// Change users, roles or access keys. `Bootstrap` and `CreateKey` are not allowed here,
-    /// because a node must generate and seal the secrets.
+    /// because a node must generate and encrypt the secrets.
     Change {
         /// Identifies the change, so that a retry does not apply it twice.
         request_id: RequestId,

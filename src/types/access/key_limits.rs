@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::KeyRange;
 
-/// Maximum number of networks of one key. *Replicated.*
+/// Maximum number of networks of one key. Must be the same on every member.
 pub const KEY_NETWORKS_MAX: usize = 16;
 
 /// Restrictions on an access key: expiry, source networks and scope. By default it never expires,

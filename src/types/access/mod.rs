@@ -3,8 +3,9 @@
 //! The model is etcd's: a user has roles, a role has permissions on ranges of keys, and everything
 //! not granted is denied. The role [`ROOT`] grants everything. A user signs requests with one of
 //! its access keys. It has at most [`KEYS_PER_USER_MAX`] of them, so that a new key can replace the
-//! old one without an interruption. Secrets are stored sealed only: the log, the state and
-//! snapshots never contain one in clear text.
+//! old one without an interruption. Secrets are stored only *sealed*, that is, encrypted and
+//! authenticated with the master key: the log, the state and snapshots never contain one in clear
+//! text.
 
 mod call;
 mod key_limits;
@@ -36,19 +37,20 @@ pub const ROOT: &str = "root";
 pub const NAME_BYTES_MAX: usize = 256;
 /// Maximum length of an access key ID, in bytes.
 pub const KEY_ID_BYTES_MAX: usize = 64;
-/// Maximum length of a sealed secret, in bytes.
+/// Maximum length of an encrypted secret, in bytes.
 pub const SEALED_SECRET_BYTES_MAX: usize = 256;
-/// Maximum number of access keys per user, active or not, excluding temporary keys. *Replicated.*
+/// Maximum number of access keys per user, active or not, excluding temporary keys. Must be the
+/// same on every member.
 pub const KEYS_PER_USER_MAX: usize = 2;
-/// Maximum number of temporary access keys per user. *Replicated.*
+/// Maximum number of temporary access keys per user. Must be the same on every member.
 pub const TEMPORARY_KEYS_PER_USER_MAX: usize = 32;
-/// Maximum number of users. *Replicated.*
+/// Maximum number of users. Must be the same on every member.
 pub const USERS_MAX: usize = 10_000;
-/// Maximum number of roles. *Replicated.*
+/// Maximum number of roles. Must be the same on every member.
 pub const ROLES_MAX: usize = 1_000;
-/// Maximum number of roles per user. *Replicated.*
+/// Maximum number of roles per user. Must be the same on every member.
 pub const ROLES_PER_USER_MAX: usize = 64;
-/// Maximum number of permissions per role. *Replicated.*
+/// Maximum number of permissions per role. Must be the same on every member.
 pub const PERMISSIONS_PER_ROLE_MAX: usize = 256;
 
 /// A user, who signs requests with access keys and gets permissions from roles.
@@ -80,7 +82,7 @@ pub struct Permission {
     pub range: KeyRange,
 }
 
-/// What a permission allows. Append only.
+/// What a permission allows. Add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PermissionKind {
     /// Reading keys.
@@ -119,11 +121,11 @@ pub struct AccessKey {
     pub id: String,
     /// The owner.
     pub user: String,
-    /// The number of secrets that this ID has had, starting at 1. The seal authenticates it.
+    /// The number of secrets that this ID has had, starting at 1. The encryption authenticates it.
     pub version: u64,
     /// Whether requests signed with it are accepted.
     pub active: bool,
-    /// The secret, sealed under the cluster's master key. Opaque to this module.
+    /// The secret, encrypted under the cluster's master key. Opaque to this module.
     pub sealed_secret: Bytes,
     /// Its restrictions, such as expiry time and source networks.
     pub limits: KeyLimits,
@@ -136,9 +138,11 @@ pub struct AccessKey {
 pub struct Password {
     /// The owner.
     pub user: String,
-    /// A random number that distinguishes it from every other password. The seal authenticates it.
+    /// A random number that distinguishes it from every other password. The encryption
+    /// authenticates it.
     pub version: u64,
-    /// The slow hash of the password, sealed under the cluster's master key. Opaque to this module.
+    /// The slow hash of the password, encrypted under the cluster's master key. Opaque to this
+    /// module.
     pub sealed_hash: Bytes,
 }
 

@@ -95,7 +95,7 @@ pub enum AccessOperation {
         /// Whether to create the user as well. If so, the user must not exist yet.
         adds_user: bool,
     },
-    /// Replace secrets with the same secrets sealed under another master key. A secret that has
+    /// Replace secrets with the same secrets encrypted under another master key. A secret that has
     /// changed in the meantime is skipped.
     Reseal {
         /// The secrets of access keys, identified by key ID.
@@ -103,7 +103,8 @@ pub enum AccessOperation {
         /// The password hashes, identified by user.
         passwords: Vec<Resealed>,
     },
-    /// Record that access keys were used on a day. Keys that no longer exist are skipped.
+    /// Record `day` as the day on which these access keys were last used. Keys that no longer exist
+    /// are skipped.
     NoteUse {
         /// The day, counted from 1970-01-01.
         day: u32,
@@ -112,14 +113,14 @@ pub enum AccessOperation {
     },
 }
 
-/// A secret that was sealed again under another master key.
+/// A secret that was encrypted again under another master key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// The access key or user that it belongs to.
+    /// The ID of the access key, or for a password the name of the user, that it belongs to.
     pub of: String,
-    /// The version of the secret, which resealing does not change.
+    /// The version of the secret, which re-encryption does not change.
     pub version: u64,
-    /// The sealed secret.
+    /// The encrypted secret.
     pub sealed: Bytes,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - A removal is recorded in the replicated state before it begins, so that the next leader
-//!   completes it. A replacement is a single joint change, which the next leader also completes.
+//!   completes it. A replacement is a single joint consensus change, which the next leader also
+//!   completes.
 //! - Before each step, the leader checks that a majority of the remaining members is alive. No
 //!   other change runs between the check and the step. A member that is already being removed does
 //!   not count as remaining.
@@ -94,7 +95,7 @@ fn notify_removed(context: &MembershipContext, before: &MembershipView, node: No
     });
 }
 
-/// Replaces a voter with a learner in one joint change.
+/// Replaces a voter with a learner in one joint consensus change.
 pub(super) async fn replace(
     context: &MembershipContext,
     old: &str,
@@ -118,7 +119,7 @@ pub(super) async fn replace(
     Ok(ClusterResponse::Done { node_id: new })
 }
 
-/// Completes the joint change and the removals that a failed leader left unfinished.
+/// Completes the joint consensus change and the removals that a failed leader left unfinished.
 pub(super) async fn complete_changes(context: &MembershipContext) {
     let deadline = Instant::now() + CHANGE_MAX;
     let view = context.members.view();

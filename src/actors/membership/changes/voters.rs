@@ -36,7 +36,7 @@ pub(super) async fn check(
     change: Change,
     force: bool,
 ) -> Result<(MembershipView, BTreeSet<NodeId>), RequestError> {
-    // Leadership may move during a joint change, because the next leader completes the change.
+    // Leadership may move during joint consensus, because the next leader completes the change.
     let is_transfer = matches!(change, Change::Lead(_));
     let view = if is_transfer { context.members.view() } else { stable_view(context)? };
     let roles = roles(context, &view);

@@ -34,7 +34,7 @@ pub(in crate::actors) struct MembershipView {
     pub(in crate::actors) leads: bool,
     /// This node's term.
     pub(in crate::actors) term: u64,
-    /// The voter sets. There are two during a joint change.
+    /// The voter sets. There are two during joint consensus.
     pub(in crate::actors) voter_sets: Vec<BTreeSet<NodeId>>,
     /// Every voter and learner.
     pub(in crate::actors) nodes: BTreeMap<NodeId, PeerAddress>,
@@ -61,7 +61,7 @@ impl MembershipView {
         self.nodes.contains_key(&node)
     }
 
-    /// Returns the voters, as they will be once any joint change has completed.
+    /// Returns the voters, as they will be once any joint consensus change has completed.
     pub(in crate::actors) fn voters(&self) -> BTreeSet<NodeId> {
         self.voter_sets.last().cloned().unwrap_or_default()
     }
@@ -83,7 +83,7 @@ impl MembershipView {
         voters
     }
 
-    /// Returns whether a joint change is in progress.
+    /// Returns whether a joint consensus change is in progress.
     pub(in crate::actors) fn is_joint(&self) -> bool {
         self.voter_sets.len() > 1
     }
@@ -113,7 +113,7 @@ impl MembershipView {
 pub(in crate::actors) enum MembershipChange {
     /// Adds a node that already has a snapshot as a learner.
     AddLearner(NodeId, PeerAddress),
-    /// Promotes and demotes members in one joint change. A voter that is
+    /// Promotes and demotes members in one joint consensus change. A voter that is
     /// [replaced](MembershipView::replaced_by) leaves the membership in the same change.
     SetVoters(BTreeSet<NodeId>),
     /// Removes a learner.

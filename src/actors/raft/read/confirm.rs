@@ -44,7 +44,7 @@ struct Leading {
     others: BTreeMap<NodeId, String>,
 }
 
-/// The voter sets, each of which needs a majority. There are two during a joint change.
+/// The voter sets, each of which needs a majority. There are two during joint consensus.
 struct Voters(Vec<BTreeSet<NodeId>>);
 
 impl Reads {
@@ -188,7 +188,7 @@ mod tests {
             (&[&[1, 2, 3]], &[3, 2], 1),
             (&[&[1, 2, 3, 4]], &[3, 2, 4], 2),
             (&[&[1, 2, 3, 4, 5]], &[3, 2, 4, 5], 2),
-            // During a joint change, both sets must agree.
+            // During joint consensus, both sets must agree.
             (&[&[1], &[1, 2]], &[2], 1),
             (&[&[1, 2, 3], &[1, 4, 5]], &[2, 3, 4, 5], 3),
             // This node leads, and is about to leave.

@@ -324,8 +324,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops the nodes, prints the surprises and panics, and returns whether there were none. The
-    /// logs are kept if there were any, or if `keep` is set.
+    /// Stops the nodes, prints the unexpected failures and panics, and returns whether there were
+    /// none. The logs are kept if there were any, or if `keep` is set.
     pub fn finish(mut self, keep: bool) -> bool {
         self.supervise();
         self.stop_all();

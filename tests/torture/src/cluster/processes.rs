@@ -137,7 +137,7 @@ impl Cluster {
         self.slots[slot].frozen = false;
     }
 
-    /// Waits up to `timeout` for a process to exit.
+    /// Waits up to `time_limit` for a process to exit.
     pub async fn wait_exit(&mut self, slot: usize, time_limit: Duration) -> End {
         let until = Instant::now() + time_limit;
         while Instant::now() < until {
@@ -154,7 +154,7 @@ impl Cluster {
 
     /// Detects processes that exited by themselves and restarts them, as a service manager does.
     ///
-    /// A damaged node may exit with a documented error. Any other exit is a surprise.
+    /// A damaged node may exit with a documented error. Any other exit fails the run.
     pub fn supervise(&mut self) {
         for slot in 0..self.slots.len() {
             let child = self.slots[slot].child.as_mut();

@@ -70,7 +70,9 @@ pub struct Op {
     pub process: u32,
     pub workload: Workload,
     pub kind: Kind,
+    /// When the request was sent.
     pub call: u64,
+    /// When its response arrived, or `OPEN` if none did.
     pub ret: u64,
     pub outcome: Outcome,
     /// The revision that a write created, or at which a read was served.

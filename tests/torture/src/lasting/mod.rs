@@ -71,7 +71,7 @@ pub async fn run_one(arguments: &Arguments) -> Result<bool, String> {
     Ok(c.finish(arguments.keep))
 }
 
-/// Injects the fault under load, records failures as surprises, and describes the longest pause.
+/// Injects the fault under load, records unexpected failures, and describes the longest pause.
 async fn observe(scenario: &mut Scenario, row: &Row) -> Result<String, String> {
     scenario.c.bootstrap().await?;
     let leader = scenario.c.leader().await.ok_or("no leader before the fault")?;

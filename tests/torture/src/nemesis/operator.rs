@@ -30,7 +30,7 @@ pub enum Recovery {
 }
 
 /// Starts a damaged node. It must either catch up and serve, or exit with a documented error, in
-/// which case it is replaced. Anything else is a surprise.
+/// which case it is replaced. Anything else fails the run.
 pub async fn start_damaged(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Recovery {
     c.slots[slot].refusals = 0;
     if c.slots[slot].child.is_none() {

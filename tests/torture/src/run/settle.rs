@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 
 const SETTLE_MAX: Duration = Duration::from_secs(45);
 
-/// Returns how long the nodes took to converge. Records a surprise if they do not.
+/// Returns how long the nodes took to converge. Fails the run if they do not.
 pub async fn settle(c: &mut Cluster) -> Option<Duration> {
     let begun = Instant::now();
     while begun.elapsed() < SETTLE_MAX {
