@@ -118,7 +118,7 @@ impl Interval {
             end.put_u8(0);
             Some(end.freeze())
         } else {
-            (!KeySpan::from(range).is_to_the_end()).then(|| range.range_end.clone())
+            (!KeySpan::from(range).is_unbounded()).then(|| range.range_end.clone())
         };
         Some(Self { start: range.key.clone(), end })
     }
@@ -159,7 +159,7 @@ impl Intervals {
         let Some(interval) = after.checked_sub(1).map(|at| &self.0[at]) else { return false };
         let Some(end) = &interval.end else { return true };
         let first_is_in = keys.key < &end[..];
-        let rest_is_in = keys.is_single() || !keys.is_to_the_end() && keys.range_end <= &end[..];
+        let rest_is_in = keys.is_single() || !keys.is_unbounded() && keys.range_end <= &end[..];
         first_is_in && rest_is_in
     }
 }

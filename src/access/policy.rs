@@ -73,7 +73,7 @@ impl KeySpan<'_> {
         self.range_end.is_empty()
     }
 
-    pub(super) fn is_to_the_end(&self) -> bool {
+    pub(super) fn is_unbounded(&self) -> bool {
         self.range_end == [0]
     }
 }
@@ -328,7 +328,7 @@ impl fmt::Display for KeySpan<'_> {
         let key = DisplayKey(self.key);
         if self.is_single() {
             write!(f, "{key}")
-        } else if self.is_to_the_end() {
+        } else if self.is_unbounded() {
             write!(f, "[{key}, end)")
         } else {
             write!(f, "[{key}, {})", DisplayKey(self.range_end))

@@ -127,7 +127,7 @@ impl NodeHandles {
         if !self.raft.has_joined() {
             return not_yet("the node has not joined yet");
         }
-        if !self.auth.is_founded() {
+        if !self.auth.is_bootstrapped() {
             return not_yet("the cluster has no user yet");
         }
         // `upgrade finish` may follow as soon as the last restarted node is ready.

@@ -51,7 +51,7 @@ mod trust;
 pub mod watch;
 
 pub use auth::{
-    AuthHandle, AuthView, ClientKeys, Credential, Denial, Keyring, KeysInForce, PeerKeys,
+    ActiveKeys, AuthHandle, AuthView, ClientKeys, Credential, Denial, Keyring, PeerKeys,
 };
 pub use certificates::{CertificatesHandle, TlsListener};
 pub use exit::{Exit, ExitReason};

@@ -95,7 +95,7 @@ impl Trust {
     }
 
     /// Clears the reason with this name, once its fault has been repaired.
-    pub fn regain(&self, name: &'static str) {
+    pub fn clear_distrust(&self, name: &'static str) {
         let changed = self.change(|reasons| {
             let before = reasons.len();
             reasons.retain(|known| known.name() != name);
@@ -199,7 +199,7 @@ mod tests {
             let refused = trust.check_serves().expect_err("it must not serve");
             assert!(refused.is_retryable(), "another node is to be asked: {refused}");
             assert!(refused.to_string().contains(&reason.to_string()), "{refused}");
-            trust.regain(reason.name());
+            trust.clear_distrust(reason.name());
             assert_eq!(allowed(&trust), [true; 3]);
             assert_eq!(trust.check_serves(), Ok(()));
         }
@@ -215,7 +215,7 @@ mod tests {
             *trust.reasons(),
             [Distrust::Unclaimed, Distrust::LogLostEntries { until: Some(5) }]
         );
-        trust.regain("unclaimed");
+        trust.clear_distrust("unclaimed");
         assert_eq!(allowed(&trust), [false, false, true]);
     }
 
@@ -223,7 +223,7 @@ mod tests {
     fn subscribers_are_notified_only_of_changes() {
         let trust = Trust::new();
         let watch = trust.watch();
-        trust.regain("unclaimed");
+        trust.clear_distrust("unclaimed");
         assert!(!watch.has_changed().expect("it lives"));
         trust.distrust(Distrust::Verifying);
         assert!(watch.has_changed().expect("it lives"));

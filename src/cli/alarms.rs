@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::AlarmJson;
 use super::status::require_all_responded;
 use super::terminal::Terminal;
@@ -17,7 +17,10 @@ pub(super) enum AlarmCommand {
 }
 
 /// Lists the alarms of every node that responds. Fails afterwards if any node did not respond.
-pub(super) async fn list(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+pub(super) async fn list(
+    global: &GlobalOptions,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
     let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     let statuses = each.iter().filter_map(|(_, status)| status.as_ref().ok());
     let alarms: Vec<_> = statuses.flat_map(alarms).collect();

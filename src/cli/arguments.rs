@@ -16,7 +16,7 @@ use super::doctor::DoctorArguments;
 use super::du::DuArguments;
 use super::endpoint::EndpointCommand;
 use super::get::GetArguments;
-use super::global::Global;
+use super::global::GlobalOptions;
 #[cfg(feature = "server")]
 use super::keygen::KeygenArguments;
 use super::lease::LeaseCommand;
@@ -43,7 +43,7 @@ use super::watch::WatchArguments;
 #[command(name = "chainfire", version, max_term_width = 100)]
 pub(super) struct Arguments {
     #[command(flatten)]
-    pub(super) global: Global,
+    pub(super) global: GlobalOptions,
     #[command(subcommand)]
     pub(super) command: Command,
 }

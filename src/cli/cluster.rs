@@ -4,7 +4,7 @@ use clap::Args;
 use comfy_table::{Table, presets};
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::CompactJson;
 use super::terminal::Terminal;
 
@@ -17,7 +17,7 @@ pub(super) struct CompactArguments {
 
 /// Discards the history before a revision.
 pub(super) async fn compact(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: CompactArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -38,7 +38,7 @@ pub(super) fn table(header: &[&str]) -> Table {
 }
 
 pub(super) async fn read_only(
-    global: &Global,
+    global: &GlobalOptions,
     is_on: bool,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

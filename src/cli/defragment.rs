@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::DefragmentedJson;
 use super::status::require_all_responded;
 use super::terminal::Terminal;
@@ -14,7 +14,10 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(600);
 
 /// Defragments one node at a time, so that the cluster never waits for more than one disk. Fails
 /// afterwards if any node did not respond.
-pub(super) async fn run(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+pub(super) async fn run(
+    global: &GlobalOptions,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
     let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     let responding =
         each.iter().filter_map(|(endpoint, status)| Some((endpoint, status.as_ref().ok()?)));

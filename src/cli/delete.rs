@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use clap::Args;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::{DeleteJson, print_pair};
 use super::keys::KeyArguments;
 use super::rollback::undo_advice;
@@ -27,7 +27,7 @@ pub(super) struct DeleteArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: DeleteArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

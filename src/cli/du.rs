@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::bytes::from_argument;
 use super::escape::escaped;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::keys::one_prefix;
 use super::scan::Scan;
 use super::terminal::Terminal;
@@ -74,7 +74,7 @@ struct UsageJson {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: DuArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -134,7 +134,7 @@ fn next_level<'a>(key: &'a [u8], above: &Usage, separator: &[u8]) -> Option<&'a 
 }
 
 fn print(
-    global: &Global,
+    global: &GlobalOptions,
     terminal: &mut Terminal,
     scan: &Scan,
     usage: Usage,

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use clap::Subcommand;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::HashJson;
 use super::status::{self, StatusArguments, require_all_responded};
 use super::terminal::Terminal;
@@ -27,7 +27,7 @@ pub(super) enum EndpointCommand {
 
 /// Runs an `endpoint` subcommand.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     command: EndpointCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -39,7 +39,7 @@ pub(super) async fn run(
 }
 
 /// Hashes all key-value pairs of each endpoint at one revision, and fails if the hashes differ.
-async fn hashes(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+async fn hashes(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), CommandError> {
     let revision = global.one_shot_client()?.connect().await?.prefix("").limit(1).await?.revision;
     let mut known = HashSet::new();
     for endpoint in &global.endpoints {
@@ -75,7 +75,7 @@ async fn hash_of(client: &Client, revision: u64) -> Result<String, Error> {
     Ok(hex::encode(&hash.finish()))
 }
 
-async fn health(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+async fn health(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), CommandError> {
     let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     let mut failed = 0;
     for (endpoint, status) in &each {

@@ -6,7 +6,7 @@
 use clap::{Args, ValueEnum};
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::{RangeJson, print_pair};
 use super::keys::KeyArguments;
 use super::terminal::Terminal;
@@ -120,7 +120,7 @@ impl GetArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: GetArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -229,7 +229,7 @@ fn append_page(mut merged: RangeResponse, page: RangeResponse) -> RangeResponse 
 }
 
 fn print(
-    global: &Global,
+    global: &GlobalOptions,
     style: Style,
     terminal: &mut Terminal,
     response: &RangeResponse,

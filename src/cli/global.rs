@@ -19,7 +19,7 @@ const NO_CREDENTIALS: &str = "none";
 /// The global options.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
-pub(super) struct Global {
+pub(super) struct GlobalOptions {
     /// Client addresses of one or more nodes, each HOST:PORT
     #[arg(
         long,
@@ -76,7 +76,7 @@ pub(super) enum OutputFormat {
     Fields,
 }
 
-impl Global {
+impl GlobalOptions {
     /// Returns a client builder that is configured by these options.
     pub(super) fn client(&self) -> Result<ClientBuilder, CommandError> {
         let tls = self.tls.client()?;

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::failure::CommandError;
-use super::global::{Global, duration};
+use super::global::{GlobalOptions, duration};
 use super::terminal::Terminal;
 use crate::client::{Client, Failure};
 use crate::json::Base64;
@@ -65,7 +65,7 @@ pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     command: LeaseCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -129,7 +129,7 @@ fn status_json(status: Option<&LeaseStatus>) -> serde_json::Value {
 
 async fn keep_alive(
     client: &Client,
-    global: &Global,
+    global: &GlobalOptions,
     lease: LeaseId,
     once: bool,
     terminal: &mut Terminal,

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::cluster::table;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::client::{ChangeMember, Cluster, Error, Failure};
 use crate::json::{JoinJson, MemberJson, member_role};
@@ -86,7 +86,7 @@ pub(super) enum JoinCommand {
 
 /// Runs a `member` subcommand.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     command: MemberCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -138,7 +138,7 @@ pub(super) enum UpgradeCommand {
 
 /// Finishes an upgrade.
 pub(super) async fn finish_upgrade(
-    global: &Global,
+    global: &GlobalOptions,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let cluster = global.one_shot_client()?.connect().await?.cluster();
@@ -161,7 +161,7 @@ pub(super) async fn finish_upgrade(
 
 /// Transfers leadership to another voter.
 pub(super) async fn move_leader(
-    global: &Global,
+    global: &GlobalOptions,
     to: Option<String>,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -170,7 +170,7 @@ pub(super) async fn move_leader(
 }
 
 async fn change(
-    global: &Global,
+    global: &GlobalOptions,
     call: ChangeMember,
     confirmation: &str,
     terminal: &mut Terminal,
@@ -180,7 +180,7 @@ async fn change(
 }
 
 fn report(
-    global: &Global,
+    global: &GlobalOptions,
     node_id: NodeId,
     line: String,
     terminal: &mut Terminal,
@@ -195,7 +195,7 @@ fn report(
 
 /// Lists the members as one node knows them.
 async fn member_list(
-    global: &Global,
+    global: &GlobalOptions,
     cluster: &Cluster,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -214,7 +214,7 @@ async fn member_list(
 
 /// Shows the progress of each join, as the leader reports it.
 pub(super) async fn join_status(
-    global: &Global,
+    global: &GlobalOptions,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let joins = global.one_shot_client()?.connect().await?.cluster().joins().await?;

@@ -84,14 +84,14 @@ use futures_util::future::{FutureExt as _, LocalBoxFuture};
 use alarms::AlarmCommand;
 use arguments::{Arguments, ClusterCommand, Command};
 use failure::CommandError;
-use global::Global;
+use global::GlobalOptions;
 use members::{JoinCommand, UpgradeCommand};
 use terminal::Terminal;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     #[cfg(target_os = "linux")]
-    if let Some(outcome) = lock::guard::run_if_called(std::env::args_os()) {
+    if let Some(outcome) = lock::guard::run_if_guard_process(std::env::args_os()) {
         return outcome.map_or_else(|error| report(&error), |()| ExitCode::SUCCESS);
     }
     #[cfg(feature = "etcd")]
@@ -133,7 +133,10 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     outcome.map_or_else(|error| report(&error), |()| ExitCode::SUCCESS)
 }
 
-fn run_cluster_command(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
+fn run_cluster_command(
+    global: &GlobalOptions,
+    command: ClusterCommand,
+) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(dispatch(global, command, &mut Terminal::of(global)));
     let result = runtime.block_on(status::diagnose(global, result));
@@ -144,7 +147,7 @@ fn run_cluster_command(global: &Global, command: ClusterCommand) -> Result<(), C
 
 /// Each command is boxed. As one future they are inlined into one function, which is slow to optimize.
 fn dispatch<'a>(
-    global: &'a Global,
+    global: &'a GlobalOptions,
     command: ClusterCommand,
     terminal: &'a mut Terminal,
 ) -> LocalBoxFuture<'a, Result<(), CommandError>> {

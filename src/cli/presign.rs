@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::bytes::from_argument;
 use super::failure::CommandError;
-use super::global::{Global, duration};
+use super::global::{GlobalOptions, duration};
 use super::http_endpoint::HttpEndpoint;
 use super::terminal::Terminal;
 use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Presign};
@@ -36,7 +36,7 @@ fn is_path(key: &[u8]) -> bool {
 
 /// Prints the link. No node is contacted.
 pub(super) fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: PresignArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::bytes::from_argument;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::{PutJson, print_pair};
 use super::lease::lease_id;
 use super::terminal::Terminal;
@@ -39,7 +39,7 @@ pub(super) struct PutArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: PutArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::bytes::from_argument;
 use super::escape::{columns, escaped, escaped_part};
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::scan::Scan;
 use super::terminal::Terminal;
 use crate::json::Base64;
@@ -60,7 +60,7 @@ struct MatchJson {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: SearchArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

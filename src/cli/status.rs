@@ -9,7 +9,7 @@ use indicatif::BinaryBytes;
 
 use super::cluster::table;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
@@ -35,7 +35,7 @@ pub(super) type EndpointStatuses = Vec<(String, Result<NodeStatus, Error>)>;
 
 /// Shows the status of every endpoint, once or with `--watch` repeatedly.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: StatusArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -58,7 +58,7 @@ pub(super) async fn run(
 }
 
 /// Prints the statuses, and then fails if the quorum is lost or an endpoint did not respond.
-async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+async fn show(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), CommandError> {
     let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     if global.json() {
         let rows =
@@ -76,11 +76,11 @@ async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandErr
 /// clusters. The client reports only the error of its last attempt, which often went to a stopped
 /// node.
 pub(super) async fn diagnose(
-    global: &Global,
+    global: &GlobalOptions,
     outcome: Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let outcome = outcome.map_err(|error| error.explained(&global.rejections));
-    let global = Global { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
+    let global = GlobalOptions { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
     if matches!(outcome, Err(CommandError::Unreachable { .. } | CommandError::NoQuorum { .. })) {
         return Box::pin(check_one_cluster(&global)).await.and(outcome);
     }
@@ -102,7 +102,7 @@ pub(super) async fn diagnose(
 }
 
 /// Returns the error for a lost quorum, if there is no leader and no majority of voters responds.
-async fn lost_quorum(global: &Global) -> Option<CommandError> {
+async fn lost_quorum(global: &GlobalOptions) -> Option<CommandError> {
     let each = global.one_shot_client().ok()?.build().ok()?.cluster().status_of_each().await;
     check_quorum(global, &each).await.err().filter(
         |error| matches!(error, CommandError::NoQuorum { reachable, all } if *reachable <= all / 2),
@@ -111,7 +111,7 @@ async fn lost_quorum(global: &Global) -> Option<CommandError> {
 
 /// Fails if the endpoints belong to several clusters. Each gets its own client, because a client
 /// binds to the first cluster that responds and rejects the nodes of any other.
-async fn check_one_cluster(global: &Global) -> Result<(), CommandError> {
+async fn check_one_cluster(global: &GlobalOptions) -> Result<(), CommandError> {
     if global.endpoints.len() < 2 {
         return Ok(());
     }
@@ -129,7 +129,7 @@ async fn check_one_cluster(global: &Global) -> Result<(), CommandError> {
 }
 
 /// Fails if no responding node knows a leader.
-async fn check_quorum(global: &Global, each: &EndpointStatuses) -> Result<(), CommandError> {
+async fn check_quorum(global: &GlobalOptions, each: &EndpointStatuses) -> Result<(), CommandError> {
     let mut responding = each.iter().filter_map(|(_, status)| status.as_ref().ok()).peekable();
     if responding.peek().is_none() || responding.any(|status| status.leader_id.is_some()) {
         return Ok(());

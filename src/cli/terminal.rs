@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::fields::write_fields;
-use super::global::{Global, OutputFormat};
+use super::global::{GlobalOptions, OutputFormat};
 use crate::bounded::Bounded;
 use crate::clock;
 
@@ -28,7 +28,7 @@ impl Terminal {
     }
 
     /// Writes to standard output in the format that `--output` selects.
-    pub(super) fn of(global: &Global) -> Self {
+    pub(super) fn of(global: &GlobalOptions) -> Self {
         Self { in_fields: global.output == OutputFormat::Fields, ..Self::standard() }
     }
 

@@ -22,7 +22,7 @@ use serde::Serialize;
 
 use super::child;
 use super::failure::CommandError;
-use super::global::{Global, duration};
+use super::global::{GlobalOptions, duration};
 use super::http_endpoint::{HttpEndpoint, reached_through};
 use super::terminal::Terminal;
 use crate::auth::signing_key::derive_bytes;
@@ -74,7 +74,7 @@ struct LinkJson<'a> {
 
 /// Creates the credentials of a session, and opens the console with them.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: UiArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

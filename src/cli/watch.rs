@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::bytes::to_argument;
 use super::child;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::{PairJson, print_pair};
 use super::keys::KeyArguments;
 use super::terminal::Terminal;
@@ -41,7 +41,7 @@ pub(super) struct WatchArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: WatchArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -171,15 +171,15 @@ pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
             io::ErrorKind::WouldBlock => AttemptError::Refused(RequestError::Overloaded {
                 retry_after_ms: THROTTLED_RETRY_MS,
             }),
-            io::ErrorKind::FileTooLarge => AttemptError::Unanswerable {
+            io::ErrorKind::FileTooLarge => AttemptError::ResponseUndeliverable {
                 reason: format!("{address}: the response exceeds the maximum frame size"),
             },
             io::ErrorKind::Unsupported => AttemptError::Refused(RequestError::Refused {
                 reason: format!("{address}: {}", error.detail),
             }),
-            io::ErrorKind::InvalidData => {
-                AttemptError::Unanswerable { reason: format!("{address}: {}", error.detail) }
-            }
+            io::ErrorKind::InvalidData => AttemptError::ResponseUndeliverable {
+                reason: format!("{address}: {}", error.detail),
+            },
             _ => AttemptError::Lost { reason: format!("{address}: {}", error.detail) },
         },
         RpcError::DeadlineExceeded => {

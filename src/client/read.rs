@@ -173,10 +173,10 @@ impl Client {
         mut request: RangeRequest,
         timeout: Duration,
     ) -> Result<RangeResponse, Error> {
-        self.scope.enter_range(&mut request.range);
+        self.scope.prefix_range(&mut request.range);
         let send = |store: Store, context| store.send_batched(context, request.clone());
         let mut response: RangeResponse = self.inner.read(timeout, send).await?;
-        self.scope.leave(&mut response.kvs);
+        self.scope.strip_pairs(&mut response.kvs);
         Ok(response)
     }
 }

@@ -49,7 +49,7 @@ pub(super) enum AttemptError {
     },
     /// The request was executed, but its response cannot be delivered. A retry would fail the same
     /// way.
-    Unanswerable {
+    ResponseUndeliverable {
         /// The cause.
         reason: String,
     },
@@ -111,9 +111,9 @@ impl Attempts {
         use RequestError as Refusal;
         match &error {
             AttemptError::Lost { reason }
-            | AttemptError::Unanswerable { reason }
+            | AttemptError::ResponseUndeliverable { reason }
             | AttemptError::Refused(Refusal::OutcomeUnknown { reason }) => self.note_doubt(reason),
-            AttemptError::Refused(refusal) if refusal.leaves_doubt() => {
+            AttemptError::Refused(refusal) if refusal.may_have_applied() => {
                 self.note_doubt(&refusal.to_string());
             }
             AttemptError::Refused(_)
@@ -160,7 +160,7 @@ impl Attempts {
                 return Next::Renew;
             }
             AttemptError::Unsendable { .. }
-            | AttemptError::Unanswerable { .. }
+            | AttemptError::ResponseUndeliverable { .. }
             | AttemptError::Refused(_) => {
                 return Next::GiveUp(self.final_error(error));
             }
@@ -221,7 +221,9 @@ impl Attempts {
         }
         if let Some(doubt) = &self.doubt {
             let reason = match &last {
-                AttemptError::Lost { .. } | AttemptError::Unanswerable { .. } => doubt.clone(),
+                AttemptError::Lost { .. } | AttemptError::ResponseUndeliverable { .. } => {
+                    doubt.clone()
+                }
                 _ => format!("{doubt}; then {}", describe(&last)),
             };
             return Error::Unknown { reason };
@@ -242,7 +244,7 @@ fn describe(error: &AttemptError) -> String {
         AttemptError::NotSent { reason }
         | AttemptError::Lost { reason }
         | AttemptError::Unsendable { reason }
-        | AttemptError::Unanswerable { reason } => reason.clone(),
+        | AttemptError::ResponseUndeliverable { reason } => reason.clone(),
         AttemptError::Refused(refusal) => refusal.to_string(),
     }
 }
@@ -252,7 +254,7 @@ fn failure(last: AttemptError) -> Failure {
         AttemptError::NotSent { reason } | AttemptError::Lost { reason } => {
             Failure::Unavailable { reason }
         }
-        AttemptError::Unsendable { reason } | AttemptError::Unanswerable { reason } => {
+        AttemptError::Unsendable { reason } | AttemptError::ResponseUndeliverable { reason } => {
             Failure::Invalid { reason }
         }
         AttemptError::Refused(refusal) => match refusal {
@@ -324,7 +326,7 @@ mod tests {
     }
 
     fn unanswerable() -> AttemptError {
-        AttemptError::Unanswerable { reason: "response too long".into() }
+        AttemptError::ResponseUndeliverable { reason: "response too long".into() }
     }
 
     /// The last decision in a sequence of attempts.

@@ -16,41 +16,41 @@ impl Scope {
     }
 
     /// Adds the prefix. An empty key stays empty, so that it is rejected as it is without a scope.
-    pub(super) fn enter_key(&self, key: &mut Bytes) {
+    pub(super) fn prefix_key(&self, key: &mut Bytes) {
         if !self.0.is_empty() && !key.is_empty() {
             *key = [&self.0[..], key].concat().into();
         }
     }
 
-    pub(super) fn enter_range(&self, range: &mut KeyRange) {
+    pub(super) fn prefix_range(&self, range: &mut KeyRange) {
         if self.0.is_empty() {
             return;
         }
         if range.key.is_empty() && !range.is_single() {
             range.key = KeyRange::all().key;
         }
-        self.enter_key(&mut range.key);
+        self.prefix_key(&mut range.key);
         if range.range_end == KeyRange::all().range_end {
             range.range_end = KeyRange::prefix(self.0.clone()).range_end;
         } else {
-            self.enter_key(&mut range.range_end);
+            self.prefix_key(&mut range.range_end);
         }
     }
 
-    pub(super) fn enter_txn(&self, txn: &mut TxnRequest) {
-        txn.compares.iter_mut().for_each(|compare| self.enter_range(&mut compare.range));
+    pub(super) fn prefix_txn(&self, txn: &mut TxnRequest) {
+        txn.compares.iter_mut().for_each(|compare| self.prefix_range(&mut compare.range));
         for operation in txn.success.iter_mut().chain(&mut txn.failure) {
             match operation {
-                TxnOperation::Range(request) => self.enter_range(&mut request.range),
-                TxnOperation::Put(request) => self.enter_key(&mut request.key),
-                TxnOperation::DeleteRange(request) => self.enter_range(&mut request.range),
-                TxnOperation::Txn(nested) => self.enter_txn(nested),
+                TxnOperation::Range(request) => self.prefix_range(&mut request.range),
+                TxnOperation::Put(request) => self.prefix_key(&mut request.key),
+                TxnOperation::DeleteRange(request) => self.prefix_range(&mut request.range),
+                TxnOperation::Txn(nested) => self.prefix_txn(nested),
             }
         }
     }
 
     /// Removes the prefix. Returns whether the key had it.
-    pub(super) fn leave_key(&self, key: &mut Bytes) -> bool {
+    pub(super) fn strip_key(&self, key: &mut Bytes) -> bool {
         let is_inside = key.len() > self.0.len() && key.starts_with(&self.0);
         if is_inside {
             bytes::Buf::advance(key, self.0.len());
@@ -58,21 +58,21 @@ impl Scope {
         is_inside
     }
 
-    pub(super) fn leave<'a>(&self, pairs: impl IntoIterator<Item = &'a mut KeyValue>) {
+    pub(super) fn strip_pairs<'a>(&self, pairs: impl IntoIterator<Item = &'a mut KeyValue>) {
         if !self.0.is_empty() {
             for pair in pairs {
-                self.leave_key(&mut pair.key);
+                self.strip_key(&mut pair.key);
             }
         }
     }
 
-    pub(super) fn leave_txn(&self, txn: &mut TxnResponse) {
+    pub(super) fn strip_txn(&self, txn: &mut TxnResponse) {
         for response in &mut txn.responses {
             match response {
-                TxnOperationResponse::Range(range) => self.leave(&mut range.kvs),
-                TxnOperationResponse::Put(put) => self.leave(&mut put.prev_kv),
-                TxnOperationResponse::DeleteRange(delete) => self.leave(&mut delete.prev_kvs),
-                TxnOperationResponse::Txn(nested) => self.leave_txn(nested),
+                TxnOperationResponse::Range(range) => self.strip_pairs(&mut range.kvs),
+                TxnOperationResponse::Put(put) => self.strip_pairs(&mut put.prev_kv),
+                TxnOperationResponse::DeleteRange(delete) => self.strip_pairs(&mut delete.prev_kvs),
+                TxnOperationResponse::Txn(nested) => self.strip_txn(nested),
             }
         }
     }

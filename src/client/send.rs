@@ -263,7 +263,7 @@ impl Inner {
         let is_unreachable = match &error {
             AttemptError::NotSent { .. } | AttemptError::Lost { .. } => true,
             AttemptError::Unsendable { .. }
-            | AttemptError::Unanswerable { .. }
+            | AttemptError::ResponseUndeliverable { .. }
             | AttemptError::Refused(_) => false,
         };
         let next = call.attempts.next(error, remaining, entropy::draw());

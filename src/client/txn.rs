@@ -219,7 +219,7 @@ impl Request for Transaction {
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<TxnResponse, Error> {
         let mut response = self.send_scoped(client, timeout).await?;
-        client.scope.leave_txn(&mut response);
+        client.scope.strip_txn(&mut response);
         Ok(response)
     }
 }
@@ -232,7 +232,7 @@ impl Transaction {
             let error = OperationError::NestedTooDeep { max: TXN_DEPTH_MAX as u64 };
             return Err(Failure::from(error).into());
         }
-        client.scope.enter_txn(&mut request);
+        client.scope.prefix_txn(&mut request);
         if !request.is_read_only() {
             return match client.inner.write(Operation::Txn(request), timeout, None).await? {
                 OperationResponse::Txn(response) => Ok(response),

@@ -83,10 +83,10 @@ impl Request for PutRequest {
     type Response = PutResponse;
 
     async fn send(mut self, client: &Client, timeout: Duration) -> Result<PutResponse, Error> {
-        client.scope.enter_key(&mut self.key);
+        client.scope.prefix_key(&mut self.key);
         match client.inner.write(Operation::Put(self), timeout, None).await? {
             OperationResponse::Put(mut response) => {
-                client.scope.leave(&mut response.prev_kv);
+                client.scope.strip_pairs(&mut response.prev_kv);
                 Ok(response)
             }
             other => Err(unexpected_write(&other)),
@@ -99,11 +99,11 @@ impl Request for DeleteKeys {
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<DeleteRangeResponse, Error> {
         let Self { mut request, progress } = self;
-        client.scope.enter_range(&mut request.range);
+        client.scope.prefix_range(&mut request.range);
         let operation = Operation::DeleteRange(request);
         match client.inner.write(operation, timeout, progress.as_deref()).await? {
             OperationResponse::DeleteRange(mut response) => {
-                client.scope.leave(&mut response.prev_kvs);
+                client.scope.strip_pairs(&mut response.prev_kvs);
                 Ok(response)
             }
             other => Err(unexpected_write(&other)),
@@ -135,7 +135,7 @@ pub(super) fn unexpected_write(response: &OperationResponse) -> Error {
         OperationResponse::GrantLease(_) => "a new lease",
         OperationResponse::RevokeLease { .. } => "a lease revocation",
         OperationResponse::RenewLeases(_) => "a renewal of leases",
-        OperationResponse::Again(_) => "an earlier request",
+        OperationResponse::AlreadyApplied(_) => "an earlier request",
         OperationResponse::DeleteStaged { .. } | OperationResponse::DeleteContinued { .. } => {
             "a step of a delete"
         }

@@ -16,7 +16,7 @@ use super::wire::etcdserverpb::ResponseHeader;
 use crate::actors::{Keyring, SnapshotHandle};
 use crate::auth::{CLIENT_SERVICE, VerifyRules};
 use crate::config::{EtcdApiConfig, EtcdMode};
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::service::FrontEnd;
 use crate::telemetry::{LogLimit, NodeMetrics};
 use crate::types::limits::ANSWER_BYTES_MAX;
@@ -141,10 +141,10 @@ impl Api {
             metrics,
             ..
         } = parts;
-        let rules = Rules {
+        let rules = RequestRules {
             request_bytes: to_usize(config.request_bytes_max),
             txn_operations: to_usize(config.txn_operations_max),
-            ..Rules::DEFAULT
+            ..RequestRules::DEFAULT
         };
         let region = keyring.as_ref().map_or_else(String::new, |keys| keys.cluster_name().into());
         let service_name = CLIENT_SERVICE.to_owned();
@@ -248,7 +248,7 @@ impl Api {
     /// quorum.
     pub(super) async fn try_to_catch_up(&self, context: &Context) {
         if self.service.has_leader() {
-            self.service.catch_up((context.within / 2).min(super::health::READ_MAX)).await;
+            self.service.catch_up((context.within / 2).min(super::health::READ_TIMEOUT)).await;
         }
     }
 

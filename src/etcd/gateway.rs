@@ -34,7 +34,7 @@ use crate::auth::CheckedHead;
 const DISCARD_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
 /// For how long the body of a refused request is discarded.
-const DISCARD_MAX: Duration = Duration::from_millis(500);
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -135,7 +135,7 @@ pub(super) async fn refuse_unread(body: Incoming, failure: &Failure) -> Response
     let mut body = Limited::new(body, DISCARD_BYTES_MAX);
     let discarded = async { while let Some(Ok(_)) = body.frame().await {} };
     // The response is sent whether or not this times out.
-    let _ = timeout(DISCARD_MAX, discarded).await;
+    let _ = timeout(DISCARD_TIMEOUT, discarded).await;
     refuse(failure)
 }
 

@@ -88,24 +88,24 @@ impl Api {
     /// use them for minutes.
     pub(super) fn admit_certified(&self, peer: &Peer) {
         let Some(certificate) = &peer.certificate else { return };
-        let holder = certificate.name.clone().unwrap_or_else(|| peer.remote.ip().to_string());
-        self.admit(peer, &holder);
+        let quota_owner = certificate.name.clone().unwrap_or_else(|| peer.remote.ip().to_string());
+        self.admit(peer, &quota_owner);
     }
 
     /// Admits the connection on which a request of `caller` has arrived.
     pub(super) fn admit_caller(&self, peer: &Peer, caller: &Caller) {
-        self.admit(peer, &caller.holder());
+        self.admit(peer, &caller.quota_owner());
     }
 
     /// Counts the connection toward a holder's quota. Beyond that quota, it stays in the pool for
     /// unknown callers, and is served while that pool has capacity.
-    fn admit(&self, peer: &Peer, holder: &str) {
+    fn admit(&self, peer: &Peer, quota_owner: &str) {
         if !peer.is_known.swap(true, Ordering::Relaxed)
-            && let Err(error) = peer.slot.admit(holder)
+            && let Err(error) = peer.slot.admit(quota_owner)
             && self.may_log_refusal()
         {
             tracing::warn!(
-                user = ?holder, %error,
+                user = ?quota_owner, %error,
                 "further connections of this etcd client may be closed; raise etcd_api.connections_max"
             );
         }

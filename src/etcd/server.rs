@@ -32,7 +32,7 @@ const HEADERS_BYTES_MAX: u32 = 16 * 1_024;
 /// The idle time before a keepalive ping, and the timeout for its acknowledgement.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(20));
 /// How long a connection may take to send the head of a request over HTTP/1.1.
-const HEAD_MAX: Duration = Duration::from_secs(30);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an unauthenticated connection may drain after its graceful shutdown has begun.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -106,7 +106,7 @@ impl Protocol for EtcdProtocol {
             move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
         let stream = Http2Filter::new(stream, on_error);
         let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -148,7 +148,7 @@ impl Protocol for EtcdProtocol {
 
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {
         let reason = match &error {
-            SetupError::Crowded => "crowded",
+            SetupError::Evicted => "crowded",
             SetupError::Socket(_) | SetupError::Tls(TlsError::Socket(_)) => "broken",
             SetupError::Tls(_) => "tls",
             SetupError::Timeout => "timeout",

@@ -167,7 +167,7 @@ impl Protocol for HttpProtocol {
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {
         tracing::debug!(%remote, %error, "an HTTP connection was refused");
         let reason = match error {
-            SetupError::Crowded => "crowded",
+            SetupError::Evicted => "crowded",
             SetupError::Socket(_) | SetupError::Tls(TlsError::Socket(_)) => "broken",
             SetupError::Tls(_) => "tls",
             SetupError::Timeout => "timeout",

@@ -20,7 +20,7 @@ use crate::types::{
 };
 
 use super::key_rules::validate_key_range;
-use super::{Change, Rules};
+use super::{Change, RequestRules};
 
 type Edits = Result<Vec<AccessEdit>, AccessError>;
 
@@ -49,7 +49,10 @@ pub(super) fn apply(
 }
 
 /// Checks everything that can be checked without the tables.
-pub(super) fn validate(operation: &AccessOperation, rules: Rules) -> Result<(), AccessError> {
+pub(super) fn validate(
+    operation: &AccessOperation,
+    rules: RequestRules,
+) -> Result<(), AccessError> {
     match operation {
         AccessOperation::Bootstrap(key) | AccessOperation::CreateKey { key, .. } => {
             validate_key(key, rules)
@@ -80,8 +83,8 @@ pub(super) fn validate(operation: &AccessOperation, rules: Rules) -> Result<(), 
             password.as_ref().map_or(Ok(()), |password| validate_password(user, password))
         }
         AccessOperation::Reseal { keys, passwords } => {
-            let is_sealed = |resealed: &Resealed| is_sealed(&resealed.sealed);
-            if keys.iter().chain(passwords).all(is_sealed) {
+            let has_valid_length = |resealed: &Resealed| has_valid_length(&resealed.sealed);
+            if keys.iter().chain(passwords).all(has_valid_length) {
                 return Ok(());
             }
             Err(AccessError::Invalid { what: "sealed secret".to_owned() })
@@ -90,13 +93,13 @@ pub(super) fn validate(operation: &AccessOperation, rules: Rules) -> Result<(), 
     }
 }
 
-fn validate_range(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
+fn validate_range(range: &KeyRange, rules: RequestRules) -> Result<(), AccessError> {
     validate_key_range(range, rules)
         .map_err(|error| AccessError::Invalid { what: format!("range: {error}") })
 }
 
 /// Checks a range that is to be granted, which must not be empty.
-fn validate_granted(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
+fn validate_granted(range: &KeyRange, rules: RequestRules) -> Result<(), AccessError> {
     validate_range(range, rules)?;
     if range.is_empty() {
         let what = "range: it ends before it begins, so it contains no key".to_owned();
@@ -106,23 +109,23 @@ fn validate_granted(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
 }
 
 /// Checks only the length of an encrypted secret. The state machine has no key to decrypt it.
-fn is_sealed(secret: &[u8]) -> bool {
+fn has_valid_length(secret: &[u8]) -> bool {
     !secret.is_empty() && secret.len() <= SEALED_SECRET_BYTES_MAX
 }
 
 fn validate_password(user: &str, password: &Password) -> Result<(), AccessError> {
     let Password { user: owner, sealed_hash, .. } = password;
-    if owner != user || !is_sealed(sealed_hash) {
+    if owner != user || !has_valid_length(sealed_hash) {
         return Err(AccessError::Invalid { what: "sealed password".to_owned() });
     }
     Ok(())
 }
 
-fn validate_name(what: &str, name: &str, rules: Rules) -> Result<(), AccessError> {
+fn validate_name(what: &str, name: &str, rules: RequestRules) -> Result<(), AccessError> {
     if rules.is_name(name) {
         return Ok(());
     }
-    let what = match rules.is_first_format() {
+    let what = match rules.is_format_1() {
         true => format!("name of a {what}: give 1 to 128 of the characters a-z A-Z 0-9 . _ -"),
         false => format!("{what} name: use 1 to 256 bytes, no control characters and no leading @"),
     };
@@ -136,10 +139,10 @@ fn validate_key_id(id: &str) -> Result<(), AccessError> {
     Err(AccessError::Invalid { what: "key id: give 1 to 64 letters and digits".to_owned() })
 }
 
-fn validate_key(key: &AccessKey, rules: Rules) -> Result<(), AccessError> {
+fn validate_key(key: &AccessKey, rules: RequestRules) -> Result<(), AccessError> {
     validate_name("user", &key.user, rules)?;
     validate_key_id(&key.id)?;
-    if !is_sealed(&key.sealed_secret) {
+    if !has_valid_length(&key.sealed_secret) {
         return Err(AccessError::Invalid { what: "sealed secret".to_owned() });
     }
     let networks = &key.limits.networks;
@@ -217,12 +220,12 @@ fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
             Ok(edits)
         }
         AccessOperation::Reseal { keys, passwords } => Ok(reseal(tables, keys, passwords)),
-        AccessOperation::NoteUse { day, keys } => Ok(note_use(tables, *day, keys)),
+        AccessOperation::NoteUse { day, keys } => Ok(record_key_use(tables, *day, keys)),
     }
 }
 
 /// Advances the day of last use of each of `keys` that still exists.
-fn note_use(tables: &AccessTables, day: u32, keys: &[String]) -> Vec<AccessEdit> {
+fn record_key_use(tables: &AccessTables, day: u32, keys: &[String]) -> Vec<AccessEdit> {
     let used = keys.iter().filter_map(|id| tables.keys.get(id)).filter(|key| key.used_day < day);
     used.map(|key| AccessEdit::SetKey(AccessKey { used_day: day, ..AccessKey::clone(key) }))
         .collect()

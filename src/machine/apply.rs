@@ -34,7 +34,7 @@ use super::staged_delete;
 use super::store_records;
 use super::txn::txn;
 use super::wording;
-use super::{ApplyLimits, Change, Rules, StateView, StoredResponse};
+use super::{ApplyLimits, Change, RequestRules, StateView, StoredResponse};
 
 /// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub fn apply_logged<V: StateView>(
             return Ok(Applied { response: wording::to_replay(response), changes: Vec::new() });
         }
     };
-    let rules = Rules::of_format(format);
+    let rules = RequestRules::of_format(format);
     let encoded = command.operation.base().filter(|_| format == COMMAND_FORMAT_2);
     let decoded = encoded.and_then(LogOperation::from_format_2);
     let decoded = decoded.map(|operation| LogCommand { operation, ..command.clone() });
@@ -138,7 +138,7 @@ fn execute<V: StateView>(
     scanned: Option<&Scanned>,
     now_ms: u64,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<Executed, V::Error> {
     if changes_data(command) && view.node_registry().etcd.is_read_only {
         return Ok(Err(OperationError::PermissionDenied { reason: READ_ONLY.to_owned() }));
@@ -189,7 +189,7 @@ fn execute_base<V: StateView>(
     (operation, scanned): (&Operation, Option<&Scanned>),
     now_ms: u64,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<Executed, V::Error> {
     if is_held_back(operation) && view.access().is_importing() {
         return Ok(Err(OperationError::PermissionDenied { reason: IN_PROGRESS.to_owned() }));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::types::limits::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES, TXN_ANSWER_BYTES_MAX};
 use crate::types::{KeyValue, OperationError, VersionMeta};
 
-use super::{ApplyLimits, Rules, Visits};
+use super::{ApplyLimits, RequestRules, Visits};
 
 /// What one evaluation may cost: the bytes it returns and the keys it visits.
 pub(super) struct Budget<'a> {
@@ -20,7 +20,7 @@ pub(super) struct Budget<'a> {
 
 impl Budget<'static> {
     /// The budget of one command.
-    pub(super) fn of_command(limits: &ApplyLimits, rules: Rules) -> Self {
+    pub(super) fn of_command(limits: &ApplyLimits, rules: RequestRules) -> Self {
         let visits = Visits::of_command(limits.visits_max(rules), rules);
         Self { response: ResponseBudget::of_command(), visits }
     }

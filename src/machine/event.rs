@@ -25,9 +25,9 @@ pub fn events(changes: &[Change]) -> impl Iterator<Item = Event> {
         | Change::FinishDelete { .. }
         | Change::RecordResponse { .. }
         | Change::ExpireSession(_)
-        | Change::RefuseBegun { .. }
+        | Change::SetSessionCutoff { .. }
         | Change::RecordSignature { .. }
-        | Change::RefuseDated { .. }
+        | Change::SetSignatureCutoff { .. }
         | Change::ForgetSignature(_)
         | Change::SetMember { .. }
         | Change::SetAccess { .. }

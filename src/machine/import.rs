@@ -22,14 +22,14 @@ use super::key_rules::validate_key;
 use super::lease::validate_grant;
 use super::range::range;
 use super::store_records::set_import;
-use super::{Change, LeaseLimits, Rules, StateView};
+use super::{Change, LeaseLimits, RequestRules, StateView};
 
 /// The highest revision or version. It leaves headroom for further writes within etcd's signed
 /// integers.
 const REVISION_MAX: u64 = 1 << 62;
 
 /// Checks everything that can be checked without the state.
-pub(super) fn validate(step: &Step, rules: Rules) -> Result<(), OperationError> {
+pub(super) fn validate(step: &Step, rules: RequestRules) -> Result<(), OperationError> {
     let is_within_limits = match step {
         Step::Begin { source, .. } => source.len() <= SOURCE_MEMBERS_MAX,
         Step::Leases { granted, removed } => {
@@ -50,7 +50,7 @@ pub(super) fn validate(step: &Step, rules: Rules) -> Result<(), OperationError> 
     if is_within_limits { Ok(()) } else { Err(invalid("it exceeds a limit, or repeats an ID")) }
 }
 
-fn validate_change(change: &KeyChange, rules: Rules) -> Result<(), OperationError> {
+fn validate_change(change: &KeyChange, rules: RequestRules) -> Result<(), OperationError> {
     let KeyChange { key, value, mod_revision, create_revision, version, lease } = change;
     validate_key(key, rules.key_bytes())?;
     let is_possible = match version {
@@ -69,7 +69,7 @@ pub(super) fn apply<V: StateView>(
     step: Step,
     (owner, now_ms): (&Principal, u64),
     limits: &LeaseLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Outcome<(OperationResponse, Vec<Change>), V::Error> {
     let tables = view.access();
     let mut mark = Mark::of(&tables).unwrap_or_default();

@@ -1,10 +1,13 @@
 //! Length limits on keys and range bounds.
 
-use super::Rules;
+use super::RequestRules;
 use crate::types::{KeyRange, OperationError};
 
 /// Refuses a range whose key or bounds are empty or too long.
-pub(super) fn validate_key_range(range: &KeyRange, rules: Rules) -> Result<(), OperationError> {
+pub(super) fn validate_key_range(
+    range: &KeyRange,
+    rules: RequestRules,
+) -> Result<(), OperationError> {
     if range.is_single() {
         return validate_key(&range.key, rules.key_bytes());
     }

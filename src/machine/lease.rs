@@ -27,7 +27,7 @@ use crate::types::{
 
 use super::draft::Draft;
 use super::failure::{Failure, Outcome};
-use super::{ApplyLimits, Change, LeaseLimits, Rules, StateView};
+use super::{ApplyLimits, Change, LeaseLimits, RequestRules, StateView};
 
 /// The response and the changes of a lease operation.
 type LeaseOutcome<E> = Outcome<(OperationResponse, Vec<Change>), E>;
@@ -35,7 +35,7 @@ type LeaseOutcome<E> = Outcome<(OperationResponse, Vec<Change>), E>;
 /// Refuses a grant with an invalid ID or too long a TTL.
 pub(super) fn validate_grant(
     request: &GrantLeaseRequest,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<(), OperationError> {
     if !rules.is_lease_id(request.id) {
         return Err(OperationError::InvalidLeaseId { lease: request.id });
@@ -108,7 +108,7 @@ pub(super) fn revoke<V: StateView>(
     command: &LogCommand,
     id: LeaseId,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> LeaseOutcome<V::Error> {
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
@@ -126,7 +126,7 @@ pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &LogCommand,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<(), OperationError> {
     let mut leases = Vec::new();
     match command.operation.base() {
@@ -164,13 +164,13 @@ fn check_may_write_keys<V: StateView>(
     command: &LogCommand,
     id: LeaseId,
     max: u64,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<u64, OperationError> {
     if command.principal.is_builtin() {
         return Ok(0);
     }
     let (tables, name) = (view.access(), &command.principal.0);
-    let grants = match rules.is_first_format() {
+    let grants = match rules.is_format_1() {
         true => Grants::of_user(&tables, name),
         // A user may have nothing but a certificate.
         false => tables.users.get(name).map(|user| Grants::of_roles(&tables, &user.roles)),

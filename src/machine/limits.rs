@@ -3,7 +3,7 @@
 //! Every member must use the same values: if one member refused a command that another applied,
 //! their states would diverge. Only tests use other values, to reach the limits sooner.
 
-use super::Rules;
+use super::RequestRules;
 use crate::types::limits::{
     DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_FACTOR,
     KEYS_VISITED_MAX, LEASES_MAX, LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX,
@@ -32,8 +32,8 @@ pub struct ApplyLimits {
 
 impl ApplyLimits {
     /// Returns how many keys one command may visit.
-    pub(super) fn visits_max(&self, rules: Rules) -> u64 {
-        let factor = if rules.is_first_format() { 1 } else { KEYS_VISITED_FACTOR };
+    pub(super) fn visits_max(&self, rules: RequestRules) -> u64 {
+        let factor = if rules.is_format_1() { 1 } else { KEYS_VISITED_FACTOR };
         self.keys_visited_max.saturating_mul(factor)
     }
 }

@@ -55,7 +55,7 @@ pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, Signatu
 pub use node_registry::node_registry_after_membership;
 pub use range::{range, range_within, sorted_range_within};
 pub use range_size::{PairBytes, RangeSize, range_size_within};
-pub use rules::Rules;
+pub use rules::RequestRules;
 pub use scans::scan_txn;
 pub use session::due_ms;
 pub use txn::{evaluate_txn, read_txn};

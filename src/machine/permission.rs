@@ -11,21 +11,21 @@
 use crate::access::{Action, Grants};
 use crate::types::{LogCommand, OperationError, Principal};
 
-use super::{Rules, StateView};
+use super::{RequestRules, StateView};
 
 /// Returns why the command is refused, if it is. `command` must be valid. All members must agree on
 /// the result: the text of the refusal, too, must be the same on every member.
 pub(super) fn refusal<V: StateView>(
     view: &V,
     command: &LogCommand,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Option<OperationError> {
     let tables = view.access();
     if tables.revision == command.auth_revision {
         return None;
     }
     if command.principal.is_builtin() {
-        let is_closed = !rules.is_first_format()
+        let is_closed = !rules.is_format_1()
             && tables.is_etcd_auth_enabled()
             && command.principal == Principal::anyone();
         let reason = || "authentication was enabled".to_owned();

@@ -17,7 +17,7 @@ const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
 
 /// The limits on the size and contents of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rules {
+pub struct RequestRules {
     /// The command format.
     pub format: u8,
     /// The maximum total size of keys and values, in bytes.
@@ -26,7 +26,7 @@ pub struct Rules {
     pub txn_operations: usize,
 }
 
-impl Rules {
+impl RequestRules {
     /// What a node accepts by default.
     pub const DEFAULT: Self = Self {
         format: COMMAND_FORMAT_VERSION,
@@ -48,22 +48,22 @@ impl Rules {
     }
 
     /// Returns whether these are the limits of command format 1, which release 0.1 wrote.
-    pub(super) fn is_first_format(self) -> bool {
+    pub(super) fn is_format_1(self) -> bool {
         self.format == COMMAND_FORMAT_FIRST
     }
 
     pub(super) fn key_bytes(self) -> usize {
-        if self.is_first_format() { FIRST_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
+        if self.is_format_1() { FIRST_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
     }
 
     pub(super) fn is_name(self, name: &str) -> bool {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         is_name(name)
-            && (!self.is_first_format()
+            && (!self.is_format_1()
                 || name.len() <= FIRST_NAME_BYTES_MAX && name.bytes().all(is_plain))
     }
 
     pub(super) fn is_lease_id(self, id: LeaseId) -> bool {
-        id > 0 || !self.is_first_format() && (LEASE_ID_MIN..0).contains(&id)
+        id > 0 || !self.is_format_1() && (LEASE_ID_MIN..0).contains(&id)
     }
 }

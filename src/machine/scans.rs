@@ -22,7 +22,7 @@ use super::draft::Draft;
 use super::failure::{Failure, Outcome, settle_command};
 use super::selection::visit;
 use super::txn::txn;
-use super::{ApplyLimits, Rules, StateView, Visits, range};
+use super::{ApplyLimits, RequestRules, StateView, Visits, range};
 use crate::types::scanned::{ScanResult, Scanned};
 use crate::types::{
     Compare, KeyRange, OperationError, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
@@ -44,7 +44,7 @@ pub fn scan_txn<V: StateView>(
     view: &V,
     request: &TxnRequest,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<Scanned, V::Error> {
     let mut scans = Scans::Recording { results: Vec::new(), bytes: 0 };
     let mut budget = Budget::of_command(limits, rules);

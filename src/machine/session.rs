@@ -347,7 +347,7 @@ fn forget<V: StateView>(view: &V, mut ended: Vec<(ClientId, u64)>, changes: &mut
     ended.dedup();
     let last_active_ms = ended.iter().map(|(_, active_ms)| *active_ms).max().unwrap_or(0);
     if last_active_ms >= view.forgotten().sessions_before_ms {
-        changes.push(Change::RefuseBegun { before_ms: last_active_ms.saturating_add(1) });
+        changes.push(Change::SetSessionCutoff { before_ms: last_active_ms.saturating_add(1) });
     }
     changes.extend(ended.into_iter().map(|(client, _)| Change::ExpireSession(client)));
 }

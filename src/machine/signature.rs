@@ -41,7 +41,7 @@ pub(super) fn earlier_response<V: StateView>(
 ) -> Result<Option<StoredResponse>, V::Error> {
     let key = request.key();
     if let Some(kept) = view.signature(&key)? {
-        return Ok(Some(Ok(OperationResponse::Again(Box::new(kept.response)))));
+        return Ok(Some(Ok(OperationResponse::AlreadyApplied(Box::new(kept.response)))));
     }
     let through_seconds = view.forgotten().signatures_through_seconds;
     let dated_seconds = key.dated_seconds;
@@ -112,7 +112,7 @@ fn forget<V: StateView>(
     };
     if let Some(latest) = expired.last() {
         let through_seconds = latest.dated_seconds;
-        changes.push(Change::RefuseDated { through_seconds });
+        changes.push(Change::SetSignatureCutoff { through_seconds });
         changes.extend(expired.into_iter().map(Change::ForgetSignature));
     }
     Ok(())

@@ -27,7 +27,7 @@ use crate::types::{
 };
 
 use super::failure::{Failure, Outcome};
-use super::{ApplyLimits, Rules};
+use super::{ApplyLimits, RequestRules};
 use super::{Change, KeptResponse, KeptSignature, Recorded, StateView, Visits};
 
 /// Returns the response to a valid delete and its changes when it must be staged, that is, when it
@@ -37,7 +37,7 @@ pub(super) fn stage<V: StateView>(
     request: &DeleteRangeRequest,
     request_id: Option<RequestName>,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Outcome<Option<(OperationResponse, Vec<Change>)>, V::Error> {
     if request.prev_kv || request.range.is_single() || request.range.is_empty() {
         return Ok(None);
@@ -68,7 +68,7 @@ fn visits_more_than_at_once<V: StateView>(
     view: &V,
     request: &DeleteRangeRequest,
     limits: &ApplyLimits,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Outcome<bool, V::Error> {
     let (range, at) = (&request.range, view.revision());
     let visits = Visits::of_command(limits.delete_keys_at_once_max, rules);

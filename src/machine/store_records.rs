@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Change, Rules, StateView, access};
+use super::{Change, RequestRules, StateView, access};
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::import::Mark;
 use crate::types::legacy::{operations, roles};
@@ -38,7 +38,7 @@ pub(super) fn replace_id(view: &impl StateView, id: StoreId) -> (OperationRespon
 }
 
 /// Returns the change that stores the progress of an import.
-pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: Rules) -> Change {
+pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: RequestRules) -> Change {
     if rules.format < COMMAND_FORMAT_4 && tables.import.is_none() {
         let edits = roles::store_import_mark(tables, &mark);
         return Change::SetAccess { revision: tables.revision + 1, edits };
@@ -50,7 +50,7 @@ pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: Rules) -> Cha
 pub(super) fn set_auth_enabled(
     tables: &AccessTables,
     is_enabled: bool,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<(OperationResponse, Vec<Change>), OperationError> {
     if rules.format < COMMAND_FORMAT_4 && tables.auth_enabled.is_none() {
         return access::apply(tables, &operations::set_auth(is_enabled));

@@ -18,24 +18,24 @@ use super::key_rules::{validate_key, validate_key_range};
 use super::lease::validate_grant;
 use super::member::validate_member;
 use super::node_registry::validate_cluster;
-use super::{Rules, access, import};
+use super::{RequestRules, access, import};
 
 /// Checks the operation of a command by the default rules.
 pub fn validate(operation: &Operation) -> Result<(), OperationError> {
-    Rules::DEFAULT.validate(operation)
+    RequestRules::DEFAULT.validate(operation)
 }
 
 /// Checks a range request.
 pub fn validate_range(request: &RangeRequest) -> Result<(), OperationError> {
-    validate_key_range(&request.range, Rules::DEFAULT)
+    validate_key_range(&request.range, RequestRules::DEFAULT)
 }
 
 /// Checks a transaction by the default rules.
 pub fn validate_txn(request: &TxnRequest) -> Result<(), OperationError> {
-    Rules::DEFAULT.validate_txn(request)
+    RequestRules::DEFAULT.validate_txn(request)
 }
 
-impl Rules {
+impl RequestRules {
     /// Checks any operation of the log.
     pub fn validate_logged(self, operation: &LogOperation) -> Result<(), OperationError> {
         match operation {
@@ -95,7 +95,7 @@ impl Rules {
 
 /// The total size of a transaction with everything nested in it.
 struct Totals {
-    rules: Rules,
+    rules: RequestRules,
     operations: usize,
     bytes: usize,
 }
@@ -150,7 +150,7 @@ fn refuse_more_operations(operations: usize, max: usize) -> Result<(), Operation
     Ok(())
 }
 
-fn validate_put(request: &PutRequest, rules: Rules) -> Result<(), OperationError> {
+fn validate_put(request: &PutRequest, rules: RequestRules) -> Result<(), OperationError> {
     validate_key(&request.key, rules.key_bytes())?;
     let ignored_value_given = request.ignore_value && !request.value.is_empty();
     let ignored_lease_given = request.ignore_lease && request.lease != 0;
@@ -160,7 +160,7 @@ fn validate_put(request: &PutRequest, rules: Rules) -> Result<(), OperationError
     Ok(())
 }
 
-fn validate_size(bytes: usize, rules: Rules) -> Result<(), OperationError> {
+fn validate_size(bytes: usize, rules: RequestRules) -> Result<(), OperationError> {
     if bytes > rules.request_bytes {
         let (bytes, max) = (bytes as u64, rules.request_bytes as u64);
         return Err(OperationError::RequestTooLarge { bytes, max });

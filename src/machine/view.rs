@@ -363,7 +363,7 @@ pub enum Change {
     ExpireSession(ClientId),
     /// Record that no forgotten session was in use at this replicated time or later. This change
     /// comes before those that forget the sessions.
-    RefuseBegun {
+    SetSessionCutoff {
         /// The time, in milliseconds.
         before_ms: u64,
     },
@@ -376,7 +376,7 @@ pub enum Change {
     },
     /// Record that no forgotten signature has a later date. This change comes before those that
     /// forget the signatures.
-    RefuseDated {
+    SetSignatureCutoff {
         /// The date, in seconds since 1970.
         through_seconds: u64,
     },

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use crate::types::OperationError;
 use crate::types::limits::{VALUE_BYTES_PER_VISIT, VISITS_PER_DELETED_KEY};
 
-use super::Rules;
+use super::RequestRules;
 use super::failure::{Failure, Outcome};
 
 /// How many keys a read visits between two checks of whether its caller is still waiting.
@@ -66,8 +66,8 @@ impl<'a> Visits<'a> {
     }
 
     /// Up to `max` keys, counted by the rules of the command's format.
-    pub(super) fn of_command(max: u64, rules: Rules) -> Self {
-        Self { counts_deleted: rules.is_first_format(), ..Self::up_to(max) }
+    pub(super) fn of_command(max: u64, rules: RequestRules) -> Self {
+        Self { counts_deleted: rules.is_format_1(), ..Self::up_to(max) }
     }
 
     /// Returns whether the visits are charged to a budget.

@@ -35,7 +35,7 @@ pub(super) fn to_replay(mut response: StoredResponse) -> StoredResponse {
 /// Returns the free text in a refusal, and the text that a retry gets in its place.
 fn wording_of(response: &mut StoredResponse) -> Option<(&mut String, &'static str)> {
     match response {
-        Ok(OperationResponse::Again(first)) => wording_of(first),
+        Ok(OperationResponse::AlreadyApplied(first)) => wording_of(first),
         Err(
             OperationError::InvalidMember { reason }
             | OperationError::PermissionDenied { reason }

@@ -35,7 +35,7 @@ use crate::storage::Identity;
 use crate::types::{ClusterId, NodeId, PeerAddress};
 
 /// The timeout for one initial member's response.
-const REQUEST_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The delay before the missing members are first logged. It is longer than members that start
@@ -101,9 +101,9 @@ pub(super) async fn run(
     let me = members.node().node_id;
     let others: Vec<_> = initial_members.iter().filter(|(id, _)| **id != me).collect();
     let mut log_at = Instant::now() + LOG_AFTER;
-    while !members.is_founded().await.map_err(failed)? {
+    while !members.is_initialized().await.map_err(failed)? {
         if let Some(discovery) = &discovery
-            && let Some(holder) = discovery.holder().await
+            && let Some(holder) = discovery.contact_with_data().await
         {
             if exists_since.get_or_insert_with(Instant::now).elapsed() > LOG_WAIT_MAX {
                 return Err(ExitReason::NotRecognised(format!(
@@ -115,7 +115,7 @@ pub(super) async fn run(
         }
         let requests = others.iter().map(|(id, initial_member)| async move {
             let lane = peers.peer(**id, &initial_member.peer_addr, Lane::Control);
-            (**id, lane.is_founded(REQUEST_MAX).await)
+            (**id, lane.is_founded(REQUEST_TIMEOUT).await)
         });
         let verdict = verdict(join_all(requests).await);
         if verdict == Verdict::Bootstrap {
@@ -123,7 +123,7 @@ pub(super) async fn run(
                 initial_members = initial_members.len(),
                 "all initial members are empty; bootstrapping the cluster"
             );
-            return members.found(initial_members).await.map_err(failed);
+            return members.bootstrap(initial_members).await.map_err(failed);
         }
         if Instant::now() >= log_at {
             log_at = Instant::now() + LOG_EVERY;

@@ -83,7 +83,7 @@ impl Claiming {
             return;
         }
         tracing::info!(start = claim.counter, "the cluster has confirmed this node's identity");
-        self.trust.regain(Distrust::Unclaimed.name());
+        self.trust.clear_distrust(Distrust::Unclaimed.name());
         if self.log.lost().is_none() {
             return;
         }
@@ -97,7 +97,7 @@ impl Claiming {
         // The log reports a failure itself.
         if self.log.clear_loss().await.is_ok() {
             tracing::info!("the log has recovered its lost entries");
-            self.trust.regain(Distrust::LogLostEntries { until: None }.name());
+            self.trust.clear_distrust(Distrust::LogLostEntries { until: None }.name());
         }
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn expect(metrics: &NodeMetrics, handles: &NodeHandles) {
         metrics.expect(&ACTOR_RESTARTS, [("actor", actor)]);
     }
     let methods = StoreRequest::METHODS.iter().chain(PeerRequest::METHODS);
-    for method in methods.filter(|method| !matches!(method.effect, Effect::Sustains)) {
+    for method in methods.filter(|method| !matches!(method.effect, Effect::Essential)) {
         metrics.expect(&REQUESTS, [("method", method.name), ("result", "overloaded")]);
     }
     for reason in AUTH_REFUSAL_REASONS {

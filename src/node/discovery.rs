@@ -24,9 +24,9 @@ use crate::storage::repair::discard_if_unused;
 use crate::types::{ClusterRequest, JoinRequest, MemberRole, NodeStatus, RequestError};
 
 /// The timeout of a status request, including connecting. It allows five round trips of 600 ms.
-const STATUS_MAX: Duration = Duration::from_millis(3_500);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// How long the cluster may take to remove a member.
-const REMOVE_MAX: Duration = Duration::from_secs(30);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether the node decides automatically between bootstrapping and joining.
 pub(super) fn is_automatic(config: &NodeConfig) -> bool {
@@ -66,7 +66,7 @@ impl Discovery {
         let is_listed = |list: &InitialCluster| list.node_id(&config.name).is_some();
         let may_bootstrap =
             is_empty && !config.learner && config.initial_cluster.iter().any(is_listed);
-        if may_bootstrap && discovery.holder().await.is_none() {
+        if may_bootstrap && discovery.contact_with_data().await.is_none() {
             config.join.clear();
         } else {
             config.initial_cluster = None;
@@ -78,7 +78,7 @@ impl Discovery {
     }
 
     /// Returns a contact that responds and has data, if there is one.
-    pub(super) async fn holder(&self) -> Option<&str> {
+    pub(super) async fn contact_with_data(&self) -> Option<&str> {
         let statuses = join_all(self.contacts.iter().map(|contact| self.status(contact))).await;
         let has_data = |status: &Option<Result<NodeStatus, RequestError>>| match status {
             Some(Ok(status)) => status.last_log_index > 0 || status.applied_index > 0,
@@ -92,9 +92,9 @@ impl Discovery {
     async fn status(&self, address: &str) -> Option<Result<NodeStatus, RequestError>> {
         let request = async {
             let connection = connect_store(address, &self.options).await.ok()?;
-            connection.client.status(call_context(STATUS_MAX)).await.ok()
+            connection.client.status(call_context(STATUS_TIMEOUT)).await.ok()
         };
-        timeout(STATUS_MAX, request).await.ok()?
+        timeout(STATUS_TIMEOUT, request).await.ok()?
     }
 
     /// Removes the member that this node was before it lost its data. Returns `None` if there is no
@@ -105,7 +105,7 @@ impl Discovery {
         me: &JoinRequest,
     ) -> Option<Result<(), RequestError>> {
         let connection = connect_store(contact, &self.options).await.ok()?;
-        let members = connection.client.members(call_context(STATUS_MAX)).await.ok()?.ok()?;
+        let members = connection.client.members(call_context(STATUS_TIMEOUT)).await.ok()?.ok()?;
         let former =
             members.iter().find(|it| it.name == me.name && it.peer_addr == me.peer_addr)?;
         if self.status(&former.client_addr).await.is_some() {
@@ -118,7 +118,7 @@ impl Discovery {
             _ => ClusterRequest::Remove { node, force: false },
         };
         // If the response is lost, the retried join reveals the outcome.
-        let removed = connection.client.cluster(call_context(REMOVE_MAX), request).await;
+        let removed = connection.client.cluster(call_context(REMOVE_TIMEOUT), request).await;
         Some(removed.map_or(Ok(()), |response| response.map(drop)))
     }
 }

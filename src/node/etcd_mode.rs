@@ -23,7 +23,7 @@ use crate::types::etcd_records::{EtcdChange, MemberUrls};
 use crate::types::{LogOperation, PeerAddress, StoreRegistry};
 
 /// The timeout of one proposal.
-const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -91,7 +91,7 @@ pub(super) async fn advertise(raft: RaftHandle, nonce: u64, urls: MemberUrls) {
     let write =
         ForwardedWrite::of_cluster(LogOperation::Etcd(EtcdChange::Advertise(node_id, urls)));
     while registry.wait_for(is_due).await.is_ok() {
-        match Box::pin(raft.propose(&write, Instant::now() + ATTEMPT_MAX)).await {
+        match Box::pin(raft.propose(&write, Instant::now() + ATTEMPT_TIMEOUT)).await {
             Ok(_) => return,
             Err(error) => tracing::debug!(%error, "the URLs were not published; retrying"),
         }

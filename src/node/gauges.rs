@@ -96,7 +96,7 @@ fn joins(metrics: &NodeMetrics, handles: &NodeHandles) {
         let count = joins.iter().filter(|it| it.join.is_open() && it.stage == stage).count();
         metrics.joins_open(stage, count);
     }
-    let leads = handles.raft.leads();
+    let leads = handles.raft.is_leader();
     for status in joins {
         let gauges = match leads && status.join.is_open() {
             false => JoinGauges::default(),

@@ -22,7 +22,7 @@ use crate::telemetry::NodeMetrics;
 use crate::types::{ActorHealth, NodeId};
 
 /// The timeout of one readiness check in [`Node::ready`].
-const READY_CHECK_MAX: Duration = Duration::from_secs(2);
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause between two readiness checks.
 const READY_PAUSE: Duration = Duration::from_millis(20);
@@ -169,7 +169,7 @@ impl Node {
     pub async fn ready(&self) -> Result<(), ExitReason> {
         let is_ready = async || {
             let Some(handles) = self.lifecycle.handles() else { return false };
-            let checked = handles.check_ready(Instant::now() + READY_CHECK_MAX).await;
+            let checked = handles.check_ready(Instant::now() + READY_CHECK_TIMEOUT).await;
             checked.inspect_err(|error| tracing::debug!(%error, "not ready yet")).is_ok()
         };
         let ready = async {

@@ -20,10 +20,10 @@ use crate::storage::DataDir;
 use crate::telemetry::NodeMetrics;
 
 /// How long cancelled tasks may take to finish.
-const TASKS_END_MAX: Duration = Duration::from_secs(5);
+const TASKS_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the tasks of a stopped node may take to release the data directory.
-const RELEASE_MAX: Duration = Duration::from_secs(30);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval for checking whether they have released it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(20);
@@ -113,7 +113,7 @@ impl Instance {
         self.metrics.forget_sources();
         self.http.stop().await;
         join_all(self.probes.into_iter().map(HttpServer::stop)).await;
-        if timeout(TASKS_END_MAX, self.lifetime.tasks.stop()).await.is_err() {
+        if timeout(TASKS_END_TIMEOUT, self.lifetime.tasks.stop()).await.is_err() {
             tracing::warn!("a task did not stop in time");
         }
         self.storage.close().await;
@@ -122,7 +122,7 @@ impl Instance {
 
 /// Waits until the last task of a stopped node has released the data directory.
 pub(super) async fn wait_until_free(data_dir: PathBuf) {
-    let give_up = Instant::now() + RELEASE_MAX;
+    let give_up = Instant::now() + RELEASE_TIMEOUT;
     loop {
         let path = data_dir.clone();
         let in_use = blocking(move || DataDir::is_in_use(&path)).await;

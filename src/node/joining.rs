@@ -38,9 +38,9 @@ use crate::types::{
 };
 
 /// How long the node keeps contacting members before it gives up.
-const JOIN_REQUEST_MAX: Duration = Duration::from_secs(120);
+const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for one member's response.
-const CALL_MAX: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that must be announced waits for its contacts to learn of the announcement.
 const ANNOUNCEMENT_WAIT: Duration = Duration::from_secs(3);
 /// The pause between two rounds of requests.
@@ -185,7 +185,7 @@ async fn await_announcement(
             Some(Err(ContactError::NotThere(reason))) if lists.iter().all(is_final) => {
                 return Err(JoinError::NotThere(reason.clone()));
             }
-            _ if started.elapsed() < JOIN_REQUEST_MAX => sleep(PAUSE).await,
+            _ if started.elapsed() < JOIN_REQUEST_TIMEOUT => sleep(PAUSE).await,
             _ => return Err(JoinError::NoResponse("no member responds".to_owned())),
         }
     }
@@ -194,7 +194,7 @@ async fn await_announcement(
 /// Fetches the member list from one contact.
 async fn members(contact: &str, options: &ConnectOptions) -> Result<Vec<Member>, ContactError> {
     let connection = connect_store(contact, options).await?;
-    match timeout(CALL_MAX, connection.client.members(call_context(CALL_MAX))).await {
+    match timeout(CALL_TIMEOUT, connection.client.members(call_context(CALL_TIMEOUT))).await {
         Ok(Ok(members)) => Ok(members?),
         Ok(Err(_)) | Err(_) => Err(ContactError::Transient(format!("{contact} did not respond"))),
     }
@@ -206,7 +206,7 @@ async fn request_join(
     discovery: Option<&Discovery>,
     request: ClusterRequest,
 ) -> Result<((ClusterId, JoinTicket), Option<String>), JoinError> {
-    let give_up = Instant::now() + JOIN_REQUEST_MAX;
+    let give_up = Instant::now() + JOIN_REQUEST_TIMEOUT;
     let mut logged = BTreeSet::new();
     loop {
         let (mut reason, mut all_refused) = (String::new(), true);
@@ -291,7 +291,7 @@ fn is_final(error: &HandshakeError) -> bool {
         | HandshakeError::UnknownVersion { .. }
         | HandshakeError::TooLong { .. }
         | HandshakeError::Malformed(_)
-        | HandshakeError::OutOfTurn
+        | HandshakeError::UnexpectedMessage
         | HandshakeError::Unproven => true,
     }
 }
@@ -313,8 +313,8 @@ async fn call_member(
     request: ClusterRequest,
 ) -> Result<ClusterResponse, ContactError> {
     let connection = connect_store(contact, options).await?;
-    let call = connection.client.cluster(call_context(CALL_MAX), request);
-    match timeout(CALL_MAX, call).await {
+    let call = connection.client.cluster(call_context(CALL_TIMEOUT), request);
+    match timeout(CALL_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response?),
         Ok(Err(error)) => Err(ContactError::Transient(format!("{contact}: {error}"))),
         Err(_) => Err(ContactError::Transient(format!("{contact} did not respond in time"))),

@@ -16,7 +16,7 @@ use crate::rpc::peer::{Occupant, PeerConnections};
 use crate::types::{Distrust, NodeId};
 
 /// The timeout for resolving a host name.
-const RESOLVE_MAX: Duration = Duration::from_secs(1);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between a node's attempts to connect to itself.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -51,7 +51,7 @@ pub(super) async fn probe_known_addresses(node_id: NodeId, peers: PeerConnection
     while trust.reasons().contains(&Distrust::Unclaimed) {
         for address in peers.addresses_of(node_id) {
             if peers.occupant(node_id, &address).await == Occupant::ThisProcess {
-                return trust.regain(Distrust::Unclaimed.name());
+                return trust.clear_distrust(Distrust::Unclaimed.name());
             }
         }
         sleep(PAUSE).await;
@@ -59,7 +59,7 @@ pub(super) async fn probe_known_addresses(node_id: NodeId, peers: PeerConnection
 }
 
 async fn resolves_to(address: &str, listeners: &[SocketAddr]) -> bool {
-    let Ok(Ok(destinations)) = timeout(RESOLVE_MAX, lookup_host(address)).await else {
+    let Ok(Ok(destinations)) = timeout(RESOLVE_TIMEOUT, lookup_host(address)).await else {
         return false;
     };
     destinations

@@ -23,7 +23,7 @@ pub enum Effect {
     /// The call keeps the cluster alive and is never rejected for overload. Without heartbeats and
     /// appends, a burst of requests would make the cluster lose its leader. Callers have only a few
     /// such calls in flight.
-    Sustains,
+    Essential,
     /// The call is a long poll, and does not count towards the request limit while it waits. Each
     /// connection has one such call at a time.
     Waits,
@@ -44,7 +44,7 @@ impl Method {
         let reason = "the deadline expired while the request was in progress".to_owned();
         match self.effect {
             Effect::Reads | Effect::Waits => RequestError::Unavailable { reason },
-            Effect::Changes | Effect::Sustains => RequestError::OutcomeUnknown { reason },
+            Effect::Changes | Effect::Essential => RequestError::OutcomeUnknown { reason },
         }
     }
 }

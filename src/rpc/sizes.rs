@@ -190,7 +190,7 @@ impl WireSize for OperationResponse {
             Self::DeleteRange(delete) => PART_BYTES + pairs_bytes(&delete.prev_kvs),
             Self::Txn(txn) => txn.wire_bytes(),
             Self::Access(_) => ACCESS_BYTES,
-            Self::Again(first) => {
+            Self::AlreadyApplied(first) => {
                 PART_BYTES + first.as_ref().as_ref().map_or(0, WireSize::wire_bytes)
             }
             Self::Compact(_)

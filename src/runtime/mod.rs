@@ -72,7 +72,7 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// Fails if the thread cannot be started, in which case neither has run.
-pub fn side_by_side<M, S: Send>(
+pub fn run_in_parallel<M, S: Send>(
     name: &str,
     main: impl FnOnce() -> M,
     side: impl FnOnce() -> S + Send,

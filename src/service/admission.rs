@@ -160,7 +160,7 @@ impl Cost {
         Self {
             requests: if effect == Effect::Waits { 0 } else { request.requests() },
             bytes: request.bytes(),
-            refusable: effect != Effect::Sustains,
+            refusable: effect != Effect::Essential,
         }
     }
 }

@@ -68,7 +68,7 @@ impl Attempts<'_> {
                 std::mem::replace(&mut pooled, next).forget();
                 continue;
             }
-            is_in_doubt |= error.leaves_doubt();
+            is_in_doubt |= error.may_have_applied();
             if self.is_transient_refusal(&error, auth_revision) {
                 // The refusal is stored under this request ID, so only a new ID can succeed.
                 (pooled, is_in_doubt) = (self.request_ids.take(user, now_ms, self.within), false);

@@ -23,7 +23,7 @@ pub struct Caller {
 impl Caller {
     /// Returns the name whose connection quota the caller uses: the user, or the IP address without
     /// authentication.
-    pub fn holder(&self) -> Cow<'_, str> {
+    pub fn quota_owner(&self) -> Cow<'_, str> {
         match &self.user {
             Some(user) => Cow::Borrowed(&user.principal.0),
             None => Cow::Owned(self.remote.ip().to_string()),
@@ -34,7 +34,7 @@ impl Caller {
     pub fn credential(&self) -> Cow<'_, str> {
         match &self.user {
             Some(user) => Cow::Borrowed(&user.access_key_id),
-            None => self.holder(),
+            None => self.quota_owner(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::session::Session;
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::types::{LogOperation, Operation, RequestError, RequestId};
 
 /// How long a new cluster may take to switch to the newest command format.
@@ -20,7 +20,7 @@ impl Session {
         if written >= needed {
             return Ok(());
         }
-        let Err(refusal) = Rules::of_format(written).validate_logged(operation) else {
+        let Err(refusal) = RequestRules::of_format(written).validate_logged(operation) else {
             return Ok(());
         };
         if self.writes_format(needed).await {
@@ -57,7 +57,7 @@ pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
 
 /// Refuses operations that only nodes may propose, and changes to users, roles and access keys,
 /// which have their own call.
-pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), RequestError> {
+pub(super) fn refuse_internal_operation(operation: &Operation) -> Result<(), RequestError> {
     match operation {
         Operation::Access(_) => Err(RequestError::Invalid {
             reason: "users, roles and access keys cannot be changed by a write; use their \

@@ -29,7 +29,7 @@ use super::watch::Watcher;
 use crate::access::Action;
 use crate::actors::NodeReport;
 use crate::actors::watch::StreamFault;
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::rpc::api::{
     LeaseRequest, LeaseResponse, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece,
     SnapshotReadRequest, WatchResponse, WriteRequest,
@@ -51,7 +51,7 @@ pub struct FrontEnd {
     pub(super) node: Arc<Admission>,
     pub(super) admission: Arc<ConnectionAdmission>,
     long_reads: Arc<Semaphore>,
-    rules: Rules,
+    rules: RequestRules,
     pub(super) log: Arc<RequestLog>,
     pub(super) calls: FrontEndCalls,
     pub(super) request_ids: RequestIdPool,
@@ -207,7 +207,7 @@ impl FrontEnd {
             node,
             admission,
             long_reads,
-            rules: Rules::DEFAULT,
+            rules: RequestRules::DEFAULT,
             log,
             calls,
             request_ids: RequestIdPool::default(),
@@ -216,7 +216,7 @@ impl FrontEnd {
 
     /// Sets how large requests may be.
     #[must_use]
-    pub fn with_rules(self, rules: Rules) -> Self {
+    pub fn with_rules(self, rules: RequestRules) -> Self {
         Self { rules, ..self }
     }
 
@@ -411,7 +411,7 @@ impl FrontEnd {
             Some(user) => Arc::clone(&self.node.share_of(&user.principal.0).long_reads),
             None => Arc::clone(&self.long_reads),
         };
-        Session::of_one_request(
+        Session::for_single_request(
             Arc::clone(&self.backend),
             caller,
             long_reads,

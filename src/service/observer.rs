@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::audit::{AuditCaller, AuditLog, AuditRecord, Decision, id_of_one_request};
+use super::audit::{AuditCaller, AuditLog, AuditRecord, Decision, standalone_request_id};
 use crate::net::Traffic;
 use crate::telemetry::NodeMetrics;
 use crate::types::NodeId;
@@ -88,7 +88,7 @@ impl RequestLog {
         self.metrics.requests_answered("http", code, 1, Duration::ZERO);
         let path: String = path.chars().take(AUDITED_PATH_CHARS_MAX).collect();
         self.audit.record(AuditRecord {
-            request_id: Some(id_of_one_request(request_id)),
+            request_id: Some(standalone_request_id(request_id)),
             ..refusal(claimed_key_id, remote, "http", format!("{method} {path}"), code)
         });
     }

@@ -133,8 +133,8 @@ impl PeerCalls {
     }
 
     async fn is_founded(&self) -> Result<bool, RequestError> {
-        let founded = self.peers.is_founded().await;
-        founded.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
+        let initialized = self.peers.is_initialized().await;
+        initialized.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
     }
 
     /// Executes a call of a peer that belongs to the cluster. All but the smallest futures are
@@ -187,7 +187,7 @@ impl PeerCalls {
                 boxed!(Cluster, self.members.execute_here(request, deadline))
             }
             Request::CheckStanding {} => {
-                self.members.check_standing();
+                self.members.start_membership_check();
                 Response::CheckStanding(Ok(()))
             }
             Request::IsFounded {} => boxed!(IsFounded, self.is_founded()),

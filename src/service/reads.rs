@@ -107,7 +107,7 @@ impl Read for NextPage {
     }
 
     fn prepare(&self, view: &mut View) -> Result<(), StorageError> {
-        view.reach_back(self.0.revision)
+        view.expose_compacted(self.0.revision)
     }
 
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<RangeResponse> {
@@ -160,7 +160,7 @@ impl Read for RangeSizeRequest {
     }
 
     fn prepare(&self, view: &mut View) -> Result<(), StorageError> {
-        view.reach_back(self.range.revision)
+        view.expose_compacted(self.range.revision)
     }
 
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<RangeSize> {

@@ -21,7 +21,7 @@ use crate::types::limits::KEPT_ANSWER_OVERHEAD_BYTES;
 use crate::types::{ClientId, Principal, RequestId};
 
 /// The idle time after which a session is discarded. The state keeps it for longer.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes of delivered responses that the state may keep for one user's idle sessions on this node. The
 /// user's budget (32 MiB) is shared by all members.
@@ -85,7 +85,7 @@ impl RequestIdPool {
         within: Duration,
     ) -> PooledRequestId<'_> {
         let free = self.lock().get_mut(user).and_then(|idle| idle.remove(VecDeque::pop_back));
-        let free = free.filter(|session| session.used.elapsed() < IDLE_MAX);
+        let free = free.filter(|session| session.used.elapsed() < IDLE_TIMEOUT);
         let mut session = free.unwrap_or_else(|| PooledSession {
             client: ClientId(entropy::draw()),
             begun_ms: now_ms,
@@ -140,7 +140,7 @@ impl Drop for PooledRequestId<'_> {
         let free = all.entry(self.user.clone()).or_default();
         free.delivered_bytes += session.delivered_bytes;
         free.sessions.push_back(session);
-        while free.sessions.front().is_some_and(|oldest| oldest.used.elapsed() >= IDLE_MAX) {
+        while free.sessions.front().is_some_and(|oldest| oldest.used.elapsed() >= IDLE_TIMEOUT) {
             free.remove(VecDeque::pop_front);
         }
     }
@@ -184,7 +184,7 @@ mod tests {
         let user = Principal("ann".into());
         let take = || pool.take(&user, 0, Duration::ZERO);
         let first = take().id();
-        tokio::time::advance(IDLE_MAX).await;
+        tokio::time::advance(IDLE_TIMEOUT).await;
         assert_ne!(take().id().client, first.client);
         let pooled = take();
         let second = pooled.id();

@@ -21,20 +21,20 @@ use super::audit::change::{Audited, action_name};
 use super::authorization::{CallerIdentity, Origin, Reader};
 use super::backend::Backend;
 use super::caller::Caller;
-use super::checks::{refuse_not_for_clients, validate_request_id};
+use super::checks::{refuse_internal_operation, validate_request_id};
 use super::limits::CONNECTION_LONG_READS_MAX;
 use super::reads::{self, ReadRange};
 use crate::access::Action;
 use crate::actors::AuthView;
 use crate::clock;
-use crate::machine::{self, Rules};
+use crate::machine::{self, RequestRules};
 use crate::rpc::api::{
     SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest, WriteRequest,
 };
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
-use crate::service::audit::id_of_one_request;
+use crate::service::audit::standalone_request_id;
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
     ClientId, ClusterRequest, ClusterResponse, Defragmented, LogOperation, Member, NodeStatus,
@@ -56,7 +56,7 @@ pub struct Session {
     /// Whether serializable reads are served even after a long time without a leader.
     reads_stale: bool,
     /// What its requests may contain.
-    pub(super) rules: Rules,
+    pub(super) rules: RequestRules,
     /// The first client ID that it used, and the derived ID for the log. Most callers use only one.
     client: OnceLock<(ClientId, ClientId)>,
     /// The pieces of the last long step of an import.
@@ -96,7 +96,7 @@ impl Session {
             identity,
             long_reads,
             reads_stale: false,
-            rules: Rules::DEFAULT,
+            rules: RequestRules::DEFAULT,
             client: OnceLock::new(),
             import_pieces: Mutex::default(),
         }
@@ -104,15 +104,15 @@ impl Session {
 
     /// Creates the session of a single request. Requests that belong together share `long_reads`,
     /// as the requests of a connection do.
-    pub(super) fn of_one_request(
+    pub(super) fn for_single_request(
         backend: Arc<Backend>,
         caller: Caller,
         long_reads: Arc<Semaphore>,
         reads_stale: bool,
-        rules: Rules,
+        rules: RequestRules,
     ) -> Self {
         let Caller { user, remote, request_id, signed: _ } = caller;
-        let line_id = id_of_one_request(request_id);
+        let line_id = standalone_request_id(request_id);
         let identity =
             Arc::new(CallerIdentity::new(user, Some(remote), Origin::FrontEnd { line_id }));
         let (client, import_pieces) = Default::default();
@@ -230,7 +230,7 @@ impl Session {
     ) -> Result<OperationResponse, RequestError> {
         let WriteRequest { request_id, operation } = request;
         validate_request_id(&request_id)?;
-        refuse_not_for_clients(&operation)?;
+        refuse_internal_operation(&operation)?;
         self.propose(Some(request_id), operation.into(), None, deadline).await
     }
 
@@ -254,10 +254,12 @@ impl Session {
         operation: Operation,
         deadline: Instant,
     ) -> Result<Written, RequestError> {
-        refuse_not_for_clients(&operation)?;
+        refuse_internal_operation(&operation)?;
         let name = signed.map(RequestName::from);
         match self.propose_as(None, name, operation.into(), None, deadline).await {
-            Ok(OperationResponse::Again(first)) => Ok(Written { outcome: *first, replayed: true }),
+            Ok(OperationResponse::AlreadyApplied(first)) => {
+                Ok(Written { outcome: *first, replayed: true })
+            }
             Ok(response) => Ok(Written { outcome: Ok(response), replayed: false }),
             Err(RequestError::Operation(refusal)) => {
                 Ok(Written { outcome: Err(refusal), replayed: false })
@@ -495,6 +497,6 @@ mod tests {
             address: PeerAddress::default(),
             client_addr: String::new(),
         };
-        assert!(matches!(refuse_not_for_clients(&operation), Err(RequestError::Invalid { .. })));
+        assert!(matches!(refuse_internal_operation(&operation), Err(RequestError::Invalid { .. })));
     }
 }

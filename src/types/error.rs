@@ -355,7 +355,7 @@ impl RequestError {
 
     /// Returns whether the request may have been applied, fully or in part. If so, the failure of a
     /// later attempt does not prove that it was not applied.
-    pub fn leaves_doubt(&self) -> bool {
+    pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. } | Self::DeleteUnderWay { .. })
     }
 

@@ -85,7 +85,7 @@ pub enum OperationResponse {
     },
     /// The response to a signed request that was applied before: its first response or refusal.
     /// This variant is neither stored nor sent to clients.
-    Again(Box<Result<OperationResponse, super::OperationError>>),
+    AlreadyApplied(Box<Result<OperationResponse, super::OperationError>>),
     /// The response to a lease grant.
     GrantLease(GrantLeaseResponse),
     /// The response to the revocation or expiry of a lease.
@@ -109,7 +109,7 @@ impl OperationResponse {
             Self::GrantLease(response) => response.revision,
             Self::RenewLeases(response) => response.revision,
             Self::DeleteStaged { revision } | Self::RevokeLease { revision } => *revision,
-            Self::Again(first) => first.as_ref().as_ref().map_or(0, Self::revision),
+            Self::AlreadyApplied(first) => first.as_ref().as_ref().map_or(0, Self::revision),
             Self::RegisterMember | Self::Cluster(_) | Self::DeleteContinued { .. } => 0,
         }
     }
@@ -123,7 +123,9 @@ impl OperationResponse {
             | Self::RevokeLease { .. } => true,
             Self::DeleteRange(response) => response.deleted > 0,
             Self::Txn(response) => response.changes(),
-            Self::Again(first) => return first.as_ref().as_ref().map_or(0, Self::made_revision),
+            Self::AlreadyApplied(first) => {
+                return first.as_ref().as_ref().map_or(0, Self::made_revision);
+            }
             Self::Compact(_)
             | Self::GrantLease(_)
             | Self::RenewLeases(_)

@@ -74,7 +74,7 @@ async fn a_full_node_is_unhealthy_unless_that_alarm_is_excluded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
     let mut cluster = crate::cluster::harness::Cluster::new(1);
-    let holds = crate::cluster::harness::Holds::new(cluster.directory());
+    let holds = crate::cluster::harness::FailpointHolds::new(cluster.directory());
     let node = &mut cluster.nodes[0];
     node.etcd = Some(crate::cluster::harness::free_address());
     holds.attach(node);

@@ -8,7 +8,7 @@ use chainfire::storage::Joining;
 use chainfire::types::{JoinPhase, JoinStatus, JoinTarget, MemberRole};
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds, Load, Node, chainfire, dump, random_bytes};
+use crate::cluster::harness::{Cluster, FailpointHolds, Load, Node, chainfire, dump, random_bytes};
 
 /// A rate limit at which a snapshot of the data of [`fill_slowly`] takes several seconds.
 const SLOW: &str = "[snapshot]\ntransfer_bytes_per_second = 1048576\n";
@@ -146,7 +146,7 @@ async fn three_nodes_join_at_once_under_load() {
 #[cfg(debug_assertions)]
 async fn check_leader_dies_at(point: &str) {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     for node in &mut cluster.nodes {
         holds.attach(node);
     }
@@ -309,7 +309,7 @@ async fn purging_the_log_past_the_snapshot_causes_another_snapshot() {
     cluster.start_all();
     let client = cluster.client();
     fill_slowly(&client).await;
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     let joining = cluster.add_joining("n2");
     holds.attach(&mut cluster.nodes[joining]);
     holds.hold("install.drain");
@@ -341,7 +341,7 @@ async fn purging_the_log_past_the_snapshot_causes_another_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_join_step_starts_until_the_previous_one_has_finished() {
     let mut cluster = Cluster::new(1);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     holds.attach(&mut cluster.nodes[0]);
     cluster.start_all();
     holds.hold("join.seeded");

@@ -13,7 +13,7 @@ use chainfire::types::{JoinPhase, MemberRole};
 use chainfire::wait::eventually;
 use tokio::runtime::Handle;
 
-use crate::cluster::harness::{Cluster, Holds, Link, Load, Node, Proxy, sleep_for};
+use crate::cluster::harness::{Cluster, FailpointHolds, Link, Load, Node, Proxy, sleep_for};
 use crate::cluster::join::{join_of, put_all};
 
 /// The phases in order, each with a failpoint that lies in it. The first three *seed* the node,
@@ -57,7 +57,7 @@ const FULL_BYTES: u64 = 128 * 1_024;
 /// A cluster that nodes join under faults, and leave again.
 struct JoinFixture {
     cluster: Cluster,
-    holds: Holds,
+    holds: FailpointHolds,
     /// A client of only the initial members, which are never removed.
     client: Client,
     initial_members: usize,
@@ -74,7 +74,7 @@ impl JoinFixture {
     /// Starts the initial members with this configuration.
     async fn start_with(initial_members: usize, config: Option<&str>) -> Self {
         let mut cluster = Cluster::new(initial_members);
-        let holds = Holds::new(cluster.directory());
+        let holds = FailpointHolds::new(cluster.directory());
         for node in &mut cluster.nodes {
             holds.attach(node);
             if let Some(config) = config {

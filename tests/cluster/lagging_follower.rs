@@ -13,7 +13,7 @@ use chainfire::wait::eventually;
 #[cfg(debug_assertions)]
 use tokio::time::timeout;
 
-use crate::cluster::harness::{Cluster, Holds, Load};
+use crate::cluster::harness::{Cluster, FailpointHolds, Load};
 use crate::cluster::join::{check_equal, metric, put_all};
 
 /// A configuration whose log fills up quickly.
@@ -22,9 +22,9 @@ const SMALL_LOG: &str = "[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries
 const FOLLOWER: usize = 2;
 
 /// Starts three nodes with small logs. The first leads, and the holds apply to the last.
-async fn small_logs() -> (Cluster, Holds, Client) {
+async fn small_logs() -> (Cluster, FailpointHolds, Client) {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     for node in &mut cluster.nodes {
         node.set_config(SMALL_LOG);
     }

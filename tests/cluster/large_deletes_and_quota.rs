@@ -6,7 +6,7 @@ use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::KeyRange;
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds, Load, chainfire, dump};
+use crate::cluster::harness::{Cluster, FailpointHolds, Load, chainfire, dump};
 
 /// The number of keys to delete, which is enough for many steps.
 const KEYS: u64 = 20_000;
@@ -31,7 +31,7 @@ async fn count(client: &Client, prefix: &str, revision: u64) -> u64 {
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
     holds.hold(AFTER_STEP);
     cluster.start_all();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds, Node, sleep_for};
+use crate::cluster::harness::{Cluster, FailpointHolds, Node, sleep_for};
 use crate::cluster::join::metric;
 
 /// The files of a node's log whose names start with `prefix`.
@@ -137,7 +137,7 @@ async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_l
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_them() {
     let mut cluster = Cluster::new(3);
-    let holds = ["0", "1", "2"].map(|index| Holds::new(&cluster.directory().join(index)));
+    let holds = ["0", "1", "2"].map(|index| FailpointHolds::new(&cluster.directory().join(index)));
     // Only the leader that received the acknowledgement can notice, so it must stay the leader.
     for (node, holds) in cluster.nodes.iter_mut().zip(&holds) {
         holds.attach(node);
@@ -192,7 +192,7 @@ async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
 /// log has.
 async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
     let mut cluster = Cluster::new(1);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     holds.attach(&mut cluster.nodes[0]);
     holds.hold("state.before_commit");
     cluster.start_all();

@@ -5,7 +5,7 @@ use chainfire::types::MemberRole;
 use chainfire::wait::eventually;
 
 #[cfg(debug_assertions)]
-use crate::cluster::harness::Holds;
+use crate::cluster::harness::FailpointHolds;
 use crate::cluster::harness::{Cluster, Load};
 
 async fn refusal(change: ChangeMember) -> String {
@@ -259,7 +259,7 @@ async fn a_member_with_a_new_address_is_reached_again_and_leadership_moves_on_re
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     for node in &mut cluster.nodes {
         holds.attach(node);
     }
@@ -293,7 +293,7 @@ async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_whose_leader_died_is_completed_with_the_same_number_of_voters() {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     for node in &mut cluster.nodes {
         holds.attach(node);
     }

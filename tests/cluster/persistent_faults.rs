@@ -8,7 +8,7 @@ use chainfire::wait::{WAIT_MAX, eventually};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::cluster::harness::{Cluster, Holds, Link, dump};
+use crate::cluster::harness::{Cluster, FailpointHolds, Link, dump};
 use crate::cluster::join::{metric, put_all};
 use crate::cluster::slow_links::behind_proxies;
 
@@ -41,9 +41,9 @@ async fn history_is_compacted_to_fit_the_quota_of_the_leader_or_of_one_follower(
 
 /// Starts three members. The first leads, and can be held at its failpoints.
 #[cfg(debug_assertions)]
-async fn led_by_a_node_with_holds() -> (Cluster, Holds) {
+async fn led_by_a_node_with_holds() -> (Cluster, FailpointHolds) {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     holds.attach(&mut cluster.nodes[0]);
     cluster.start_all();
     let client = cluster.client();

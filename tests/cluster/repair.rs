@@ -85,7 +85,7 @@ async fn a_follower_whose_state_does_not_open_repairs_it_before_it_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_corrupt_pointer_to_the_state_is_repaired() {
+async fn a_corrupt_current_file_is_repaired() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;
     assert!(cluster.nodes[1].terminate().success());
@@ -336,7 +336,7 @@ async fn http(node: &Node, path: &str) -> String {
 }
 
 #[test]
-fn a_node_without_peers_keeps_a_state_that_the_pointer_does_not_name() {
+fn a_node_without_peers_keeps_a_state_that_the_current_file_does_not_name() {
     let mut cluster = Cluster::start(1);
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());

@@ -4,7 +4,7 @@ use std::fs;
 
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds};
+use crate::cluster::harness::{Cluster, FailpointHolds};
 use crate::cluster::join::{check_equal, metric, put_all};
 
 const MIB: usize = 1 << 20;
@@ -13,12 +13,12 @@ const RECEIVED: &str = "chainfire_snapshot_received_bytes_total";
 const COMMIT: &str = "snapshot.piece";
 
 /// Starts a join, and returns when the new node is held before its first commit.
-async fn joining(config: &str) -> (Cluster, Holds) {
+async fn joining(config: &str) -> (Cluster, FailpointHolds) {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config(config);
     cluster.start_all();
     put_all(&cluster.client(), STATE_MIB, MIB).await;
-    let (holds, index) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
+    let (holds, index) = (FailpointHolds::new(cluster.directory()), cluster.add_joining("n2"));
     holds.attach(&mut cluster.nodes[index]);
     holds.hold(COMMIT);
     cluster.nodes[index].start();
@@ -99,7 +99,7 @@ async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kil
     for node in &mut cluster.nodes {
         node.set_config("[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n");
     }
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     holds.attach(&mut cluster.nodes[2]);
     cluster.start_all();
     cluster.nodes[2].kill();

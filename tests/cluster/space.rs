@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::cluster::harness::{Cluster, Holds, Node, root_credentials};
+use crate::cluster::harness::{Cluster, FailpointHolds, Node, root_credentials};
 use crate::cluster::join::{metric, put_all};
 
 const MIB: u64 = 1 << 20;
@@ -186,7 +186,7 @@ async fn a_state_beyond_its_limit_serves_reads_and_accepts_the_deletes_that_fit(
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn other_writes_proceed_while_a_transaction_scans_its_ranges() {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
     cluster.start_all();
     let client = cluster.client();

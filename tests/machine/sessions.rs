@@ -139,7 +139,7 @@ fn a_command_without_a_request_id_expires_sessions_and_creates_none() {
     let late = due_ms(0, 0) + SESSION_TTL_MS + 1;
     let mut own = command(0, 0, 0, late, delete(KeyRange::single("none")));
     own.request_id = None;
-    let expected = [Change::RefuseBegun { before_ms: 1 }, Change::ExpireSession(ClientId(1))];
+    let expected = [Change::SetSessionCutoff { before_ms: 1 }, Change::ExpireSession(ClientId(1))];
     assert_eq!(store.apply(&own).changes, expected);
     assert!(store.sessions.is_empty());
 }

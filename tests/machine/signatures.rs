@@ -45,13 +45,16 @@ fn a_replay_gets_the_first_response() {
     store.apply(&signed("ann", 2, 100, 0, put("a", "2"))).response.unwrap();
     for _ in 0..2 {
         let again = store.apply(&write);
-        assert_eq!(again.response, Ok(OperationResponse::Again(Box::new(first.clone()))));
+        assert_eq!(again.response, Ok(OperationResponse::AlreadyApplied(Box::new(first.clone()))));
         assert_eq!(again.changes, []);
     }
     let refused = signed("ann", 3, 100, 0, Operation::Put(put_request("", "")));
     let refusal = store.apply(&refused).response;
     assert_eq!(refusal, Err(OperationError::EmptyKey));
-    assert_eq!(store.apply(&refused).response, Ok(OperationResponse::Again(Box::new(refusal))));
+    assert_eq!(
+        store.apply(&refused).response,
+        Ok(OperationResponse::AlreadyApplied(Box::new(refusal)))
+    );
     assert_eq!(read_all(&store).kvs[0].value, "2");
 }
 
@@ -77,7 +80,7 @@ fn evicting_a_signature_rejects_all_requests_up_to_its_date() {
     store.apply_within(&write(3, 200, kept_for), &limits).response.unwrap();
     assert_eq!(store.signatures.len(), 3);
     let applied = store.apply_within(&write(4, 300, kept_for + 1), &limits);
-    assert!(applied.changes.contains(&Change::RefuseDated { through_seconds: 101 }));
+    assert!(applied.changes.contains(&Change::SetSignatureCutoff { through_seconds: 101 }));
     let left: Vec<_> = store.signatures.keys().map(|key| key.dated_seconds).collect();
     assert_eq!(left, [200, 300], "the earliest dated first");
 
@@ -112,7 +115,7 @@ fn a_future_dated_signature_is_evicted_after_earlier_ones() {
         store.apply_within(&signed("bob", 4, 1_900, late, put("a", "2")), &limits).response;
     assert!(of_now.is_ok(), "{of_now:?}");
     let again = store.apply_within(&hour_ahead, &limits).response;
-    assert!(matches!(again, Ok(OperationResponse::Again(_))), "{again:?}");
+    assert!(matches!(again, Ok(OperationResponse::AlreadyApplied(_))), "{again:?}");
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn signatures_are_limited_per_user_and_in_total() {
     write("bob", 6).unwrap();
     assert_eq!(write("cyd", 7), full(5));
     assert!(
-        matches!(write("ann", 5), Ok(OperationResponse::Again(_))),
+        matches!(write("ann", 5), Ok(OperationResponse::AlreadyApplied(_))),
         "a replay needs no new entry"
     );
     assert_eq!(store.signatures.len(), 5);
@@ -171,7 +174,7 @@ fn only_the_revision_is_stored_of_a_long_response() {
         matches!(store.apply(&write).response, Ok(OperationResponse::Put(put)) if put.prev_kv.is_some())
     );
     let kept = Err(OperationError::ResponseNotKept { revision: 3 });
-    assert_eq!(store.apply(&write).response, Ok(OperationResponse::Again(Box::new(kept))));
+    assert_eq!(store.apply(&write).response, Ok(OperationResponse::AlreadyApplied(Box::new(kept))));
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn a_replay_of_a_finished_staged_delete_gets_its_count() {
     let again = store.apply_within(&request, &limits).response;
     assert_eq!(
         again,
-        Ok(OperationResponse::Again(Box::new(Ok(OperationResponse::DeleteRange(whole)))))
+        Ok(OperationResponse::AlreadyApplied(Box::new(Ok(OperationResponse::DeleteRange(whole)))))
     );
     let key = SignatureKey { dated_seconds: 100, signature: [1; 32] };
     assert_eq!(store.signatures[&key].owner, Principal("ann".to_owned()));

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::releases::expected::{assert_contents, assert_password, post};
 use crate::releases::ports::address;
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 
 fn anonymous_read(name: char) -> Value {
     post(name, "kv/range", "", &json!({ "key": "aG90" }))
@@ -22,7 +22,7 @@ fn change_as_root(name: char, path: &str) {
 }
 
 /// Checks a running node before and after `upgrade finish` and a restart, then disables authentication.
-fn assert_closed_until_disabled(site: &mut Site, name: char) {
+fn assert_closed_until_disabled(site: &mut UnpackedFixture, name: char) {
     assert_closed(name);
     site.run(name, "upgrade finish");
     assert_closed(name);
@@ -36,7 +36,7 @@ fn assert_closed_until_disabled(site: &mut Site, name: char) {
 
 #[test]
 fn auth_enable_outlasts_the_upgrade() {
-    let mut site = Site::unpack("98a12fe-authenticated");
+    let mut site = UnpackedFixture::unpack("98a12fe-authenticated");
     site.start_as_etcd('a');
     assert_contents(&site, 'a');
     assert_closed_until_disabled(&mut site, 'a');
@@ -44,14 +44,14 @@ fn auth_enable_outlasts_the_upgrade() {
 
 #[test]
 fn auth_enable_that_was_imported_outlasts_the_upgrade() {
-    let mut site = Site::unpack("98a12fe-imported");
+    let mut site = UnpackedFixture::unpack("98a12fe-imported");
     site.start_as_etcd('a');
     assert_closed_until_disabled(&mut site, 'a');
 }
 
 #[test]
 fn auth_disable_before_the_end_of_the_upgrade_outlasts_it() {
-    let mut site = Site::unpack("98a12fe-authenticated");
+    let mut site = UnpackedFixture::unpack("98a12fe-authenticated");
     site.start_as_etcd('a');
     change_as_root('a', "auth/disable");
     site.run('a', "upgrade finish");
@@ -62,7 +62,7 @@ fn auth_disable_before_the_end_of_the_upgrade_outlasts_it() {
 
 #[test]
 fn auth_enable_is_restored_from_a_snapshot_that_etcdctl_saved() {
-    let mut site = Site::unpack("98a12fe-authenticated");
+    let mut site = UnpackedFixture::unpack("98a12fe-authenticated");
     let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));
     site.run('e', &format!("snapshot restore etcd.db --data-dir e --name e {options}"));
     site.start_as_etcd('e');

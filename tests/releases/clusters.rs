@@ -5,12 +5,12 @@ use std::process::Command;
 use chainfire::wait::wait_for;
 
 use crate::releases::expected::assert_contents;
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 use crate::support::launch::PROGRAM;
 
 #[test]
 fn members_at_different_positions_converge_and_an_open_join_completes() {
-    let mut site = Site::unpack("8844516-cluster");
+    let mut site = UnpackedFixture::unpack("8844516-cluster");
     // Without b, which has applied most, every result comes from this build.
     site.start("ac");
     site.start("b");
@@ -35,7 +35,7 @@ fn members_at_different_positions_converge_and_an_open_join_completes() {
 
 #[test]
 fn a_history_backlog_is_migrated() {
-    let mut site = Site::unpack("8844516-backlog");
+    let mut site = UnpackedFixture::unpack("8844516-backlog");
     site.start("ab");
     assert_contents(&site, 'b');
     assert!(!site.log('b').contains("repairing"));
@@ -44,7 +44,7 @@ fn a_history_backlog_is_migrated() {
 #[cfg(debug_assertions)]
 #[test]
 fn a_backlog_of_the_previous_release_is_merged_across_kills() {
-    let mut site = Site::unpack("98a12fe-backlog");
+    let mut site = UnpackedFixture::unpack("98a12fe-backlog");
     for commit in [1, 2] {
         let mut program = std::process::Command::new(crate::support::launch::PROGRAM);
         site.spawn('b', program.env("CHAINFIRE_CRASH_POINT", format!("migrate.backlog:{commit}")));
@@ -61,7 +61,7 @@ fn a_backlog_of_the_previous_release_is_merged_across_kills() {
 /// Release 0.1 applied most of the log on b and nothing of it on c.
 #[test]
 fn an_old_entry_has_the_same_result_whichever_build_applies_it() {
-    let site = Site::unpack("8844516-cluster");
+    let site = UnpackedFixture::unpack("8844516-cluster");
     let [b, c] = ['b', 'c'].map(|name| {
         site.run(name, &format!("snapshot save {name}.snap --from-data-dir {name}"));
         internal_records(&site.read(&format!("{name}.snap")))

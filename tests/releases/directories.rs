@@ -3,10 +3,10 @@
 use chainfire::wait::wait_for;
 
 use crate::releases::expected::{assert_contents, assert_password};
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 
-fn open(fixture: &str) -> Site {
-    let mut site = Site::unpack(fixture);
+fn open(fixture: &str) -> UnpackedFixture {
+    let mut site = UnpackedFixture::unpack(fixture);
     site.start("a");
     assert_eq!(site.log('a').contains("migrating"), fixture.starts_with("8844516"));
     assert_contents(&site, 'a');
@@ -19,7 +19,7 @@ fn open(fixture: &str) -> Site {
 }
 
 #[test]
-fn a_stopped_node_of_8844516_opens_and_continues_its_audit_log() {
+fn a_stopped_node_of_0_1_opens_and_continues_its_audit_log() {
     let site = open("8844516-stopped");
     site.run('a', "user add audited");
     let log = || String::from_utf8(site.read("a/audit.log")).expect("text");
@@ -29,17 +29,17 @@ fn a_stopped_node_of_8844516_opens_and_continues_its_audit_log() {
 }
 
 #[test]
-fn a_killed_node_of_8844516_applies_its_journal_by_the_old_rules() {
+fn a_killed_node_of_0_1_replays_its_log_in_command_format_1() {
     open("8844516-killed");
 }
 
 #[test]
-fn a_directory_of_8844516_that_9167f3d_marked_as_damaged_opens() {
+fn a_directory_of_0_1_that_0_2_marked_as_damaged_opens() {
     open("8844516-refused");
 }
 
 #[test]
-fn a_stopped_and_a_killed_node_of_9167f3d_open() {
+fn a_stopped_and_a_killed_node_of_0_2_open() {
     for fixture in ["9167f3d-stopped", "9167f3d-killed"] {
         let _site = open(fixture);
         assert_password('a');
@@ -47,7 +47,7 @@ fn a_stopped_and_a_killed_node_of_9167f3d_open() {
 }
 
 #[test]
-fn a_stopped_and_a_killed_node_of_98a12fe_open_and_finish_the_upgrade() {
+fn a_stopped_and_a_killed_node_of_0_3_open_and_finish_the_upgrade() {
     for fixture in ["98a12fe-stopped", "98a12fe-killed"] {
         let site = open(fixture);
         site.run('a', "upgrade finish");
@@ -59,7 +59,7 @@ fn a_stopped_and_a_killed_node_of_98a12fe_open_and_finish_the_upgrade() {
 /// A staged delete is a large delete that is written to disk in steps. The node was killed between
 /// two of them.
 #[test]
-fn a_staged_delete_of_9167f3d_is_completed() {
+fn a_staged_delete_of_0_2_is_completed() {
     let site = open("9167f3d-staged");
     // Compaction is refused while a delete is staged.
     let compact = format!("compact {}", site.run('a', "get new")["revision"]);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::releases::ports::address;
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 
 /// Longer strings are recorded as their SHA-256.
 const STRING_LENGTH_MAX: usize = 256;
@@ -15,7 +15,7 @@ const STRING_LENGTH_MAX: usize = 256;
 const VOLATILE: [&str; 2] = ["ttl_seconds", "last_used"];
 
 /// Repeats every recorded read on a node. A read that failed must fail again.
-pub fn assert_contents(site: &Site, name: char) {
+pub fn assert_contents(site: &UnpackedFixture, name: char) {
     let reads: Vec<Value> = serde_json::from_slice(&site.read("expected.json")).expect("JSON");
     assert!(reads.iter().any(|read| read["output"]["kvs"][0].is_object()));
     for read in reads {

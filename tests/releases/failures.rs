@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use crate::releases::expected::assert_contents;
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 use crate::support::launch::{PROGRAM, after_shell};
 
 #[cfg(debug_assertions)]
-fn kill_at(site: &mut Site, point: &str) {
+fn kill_at(site: &mut UnpackedFixture, point: &str) {
     println!("killing at {point}");
     site.spawn('a', Command::new(PROGRAM).env("CHAINFIRE_CRASH_POINT", format!("migrate.{point}")));
     site.node('a').line("crash point").expect("the node reaches the point");
@@ -17,7 +17,7 @@ fn kill_at(site: &mut Site, point: &str) {
 #[cfg(debug_assertions)]
 #[test]
 fn a_kill_before_the_commit_leaves_the_old_files_unchanged() {
-    let mut site = Site::unpack("8844516-killed");
+    let mut site = UnpackedFixture::unpack("8844516-killed");
     let before = site.checksums("a");
     let tables = (1..=6).map(|table| format!("table_copied:{table}"));
     for point in tables.chain(["log_built".into(), "verified".into()]) {
@@ -35,7 +35,7 @@ fn a_kill_before_the_commit_leaves_the_old_files_unchanged() {
 fn a_migration_that_is_killed_after_the_commit_is_completed() {
     let files = (1..=4).map(|file| format!("file_moved:{file}"));
     for point in files.chain(["before_cleanup".into()]) {
-        let mut site = Site::unpack("8844516-killed");
+        let mut site = UnpackedFixture::unpack("8844516-killed");
         kill_at(&mut site, &point);
         kill_at(&mut site, "file_moved");
         site.start("a");
@@ -44,7 +44,7 @@ fn a_migration_that_is_killed_after_the_commit_is_completed() {
     }
 }
 
-fn assert_fails_unchanged(site: &mut Site, program: &mut Command, reason: &str) {
+fn assert_fails_unchanged(site: &mut UnpackedFixture, program: &mut Command, reason: &str) {
     let before = site.checksums("a");
     let message = site.refusal(program);
     assert!(message.contains("cannot migrate") && message.contains(reason), "{message}");
@@ -53,7 +53,7 @@ fn assert_fails_unchanged(site: &mut Site, program: &mut Command, reason: &str) 
 
 #[test]
 fn a_full_disk_changes_nothing() {
-    let mut site = Site::unpack("8844516-killed");
+    let mut site = UnpackedFixture::unpack("8844516-killed");
     let mut limited = after_shell("trap '' XFSZ; ulimit -f 64");
     assert_fails_unchanged(&mut site, &mut limited, "no space left");
     site.start("a");
@@ -62,7 +62,7 @@ fn a_full_disk_changes_nothing() {
 
 #[test]
 fn damage_is_reported_and_changes_nothing() {
-    let mut site = Site::unpack("8844516-killed");
+    let mut site = UnpackedFixture::unpack("8844516-killed");
     for (file, text) in [
         ("a/log/journal.0", "hot"),
         ("a/log/data.mdb", "journal"),

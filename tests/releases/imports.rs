@@ -2,13 +2,13 @@
 
 use crate::releases::expected::{assert_contents, assert_password};
 use crate::releases::ports::address;
-use crate::releases::site::{ROOT, Site};
+use crate::releases::site::{ROOT, UnpackedFixture};
 
 const IMPORT: &str = "import --exact --from-etcd-snapshot etcd.db";
 
 /// Starts a node that is not ready, because its import is unfinished.
-fn open_unfinished(is_upgraded: bool) -> Site {
-    let mut site = Site::unpack("98a12fe-importing");
+fn open_unfinished(is_upgraded: bool) -> UnpackedFixture {
+    let mut site = UnpackedFixture::unpack("98a12fe-importing");
     site.start_unready('a');
     if is_upgraded {
         site.run('a', "upgrade finish");
@@ -48,7 +48,7 @@ fn an_interrupted_import_is_abandoned_before_and_after_the_upgrade() {
 #[test]
 fn a_finished_import_is_brought_up_to_date_before_and_after_the_upgrade() {
     for is_upgraded in [false, true] {
-        let mut site = Site::unpack("98a12fe-imported");
+        let mut site = UnpackedFixture::unpack("98a12fe-imported");
         site.start("a");
         if is_upgraded {
             site.run('a', "upgrade finish");
@@ -61,7 +61,7 @@ fn a_finished_import_is_brought_up_to_date_before_and_after_the_upgrade() {
 /// A restored cluster has the newest format from its start.
 #[test]
 fn a_finished_import_is_brought_up_to_date_after_a_restore() {
-    let mut site = Site::unpack("98a12fe-imported");
+    let mut site = UnpackedFixture::unpack("98a12fe-imported");
     let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));
     site.run('e', &format!("snapshot restore saved.snap --data-dir e --name e {options}"));
     site.configure('e', "");

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::releases::expected::assert_contents;
-use crate::releases::site::{ROOT, Site};
+use crate::releases::site::{ROOT, UnpackedFixture};
 use crate::support::launch::PROGRAM;
 
 fn envelope(version: u8, body: &[u8]) -> Vec<u8> {
@@ -60,7 +60,7 @@ fn newer_snapshots(file: &[u8]) -> [Vec<u8>; 3] {
     [format, with(9, &file[25..end]), with(3, &layout)]
 }
 
-fn assert_refused(site: &mut Site, file: &str, contents: &[u8], name: &str) {
+fn assert_refused(site: &mut UnpackedFixture, file: &str, contents: &[u8], name: &str) {
     println!("replacing {file}");
     let original = fs::read(site.path(file));
     site.write(file, contents);
@@ -79,7 +79,7 @@ fn assert_refused(site: &mut Site, file: &str, contents: &[u8], name: &str) {
     }
 }
 
-fn failure(site: &Site, line: &str) -> String {
+fn failure(site: &UnpackedFixture, line: &str) -> String {
     let output = site.attempt('a', ROOT, line);
     assert!(!output.status.success(), "{line}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -87,8 +87,8 @@ fn failure(site: &Site, line: &str) -> String {
 
 #[test]
 fn a_newer_file_in_a_data_directory_is_refused() {
-    let snapshots = newer_snapshots(&Site::unpack("9167f3d-stopped").read("saved.snap"));
-    let site = &mut Site::unpack("9167f3d-killed");
+    let snapshots = newer_snapshots(&UnpackedFixture::unpack("9167f3d-stopped").read("saved.snap"));
+    let site = &mut UnpackedFixture::unpack("9167f3d-killed");
     let line = "chainfire data format 9";
     let line = format!("{line} {:08x}\n", crc32fast::hash(line.as_bytes()));
     assert_refused(site, "a/FORMAT", line.as_bytes(), "FORMAT");
@@ -115,7 +115,7 @@ fn a_newer_file_in_a_data_directory_is_refused() {
 
 #[test]
 fn a_newer_entry_in_the_journal_is_not_reported_as_corruption() {
-    let mut site = Site::unpack("9167f3d-killed");
+    let mut site = UnpackedFixture::unpack("9167f3d-killed");
     let mut journal = site.read("a/log/journal.0");
     let is_last = |block: &&mut [u8]| block.windows(12).any(|it| it == b"journal-only");
     let block = journal.chunks_mut(4_096).find(is_last).expect("the last write");
@@ -132,7 +132,7 @@ fn a_newer_entry_in_the_journal_is_not_reported_as_corruption() {
 
 #[test]
 fn a_newer_snapshot_or_sealed_backup_is_refused() {
-    let site = Site::unpack("9167f3d-stopped");
+    let site = UnpackedFixture::unpack("9167f3d-stopped");
     let mut sealed = site.read("backup.sealed");
     sealed[8] = 9;
     site.write("newer.sealed", sealed);
@@ -155,7 +155,7 @@ fn a_newer_snapshot_or_sealed_backup_is_refused() {
 
 #[test]
 fn a_newer_key_file_is_refused_before_the_migration() {
-    let mut site = Site::unpack("8844516-stopped");
+    let mut site = UnpackedFixture::unpack("8844516-stopped");
     for file in ["keys/cluster-key.toml", ROOT] {
         site.write(file, [b"format = 9\n", &site.read(file)[..]].concat());
     }

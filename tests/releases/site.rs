@@ -14,13 +14,13 @@ use crate::support::launch::{PROGRAM, Process, show_log_on_failure};
 
 pub const ROOT: &str = "keys/root-credentials.toml";
 
-pub struct Site {
+pub struct UnpackedFixture {
     nodes: BTreeMap<char, Process>,
     root: TempDir,
     _ports: Ports,
 }
 
-impl Site {
+impl UnpackedFixture {
     pub fn unpack(fixture: &str) -> Self {
         println!("fixture {fixture}");
         let root = TempDir::new().expect("a directory");
@@ -146,7 +146,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for UnpackedFixture {
     fn drop(&mut self) {
         // A running process prints its own log when it is dropped.
         for name in ('a'..='e').filter(|name| !self.nodes.contains_key(name)) {

@@ -2,9 +2,9 @@
 
 use crate::releases::expected::{assert_contents, assert_password};
 use crate::releases::ports::address;
-use crate::releases::site::Site;
+use crate::releases::site::UnpackedFixture;
 
-fn restore_and_compare(site: &mut Site, file: &str) {
+fn restore_and_compare(site: &mut UnpackedFixture, file: &str) {
     assert_eq!(site.run('e', &format!("snapshot status {file}"))["digest_ok"], true);
     site.run('e', &format!("snapshot rehearse {file}"));
     let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));
@@ -17,14 +17,14 @@ fn restore_and_compare(site: &mut Site, file: &str) {
 #[test]
 fn a_snapshot_of_each_release_is_restored() {
     for fixture in ["8844516-stopped", "9167f3d-stopped", "98a12fe-stopped"] {
-        restore_and_compare(&mut Site::unpack(fixture), "saved.snap");
+        restore_and_compare(&mut UnpackedFixture::unpack(fixture), "saved.snap");
     }
 }
 
 #[test]
 fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
     for fixture in ["9167f3d-stopped", "98a12fe-stopped"] {
-        let mut site = Site::unpack(fixture);
+        let mut site = UnpackedFixture::unpack(fixture);
         site.run(
             'e',
             "snapshot unseal backup.sealed open.snap --cluster-key keys/cluster-key.toml",
@@ -35,8 +35,8 @@ fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
 }
 
 #[test]
-fn a_snapshot_of_98a12fe_in_etcds_format_is_restored() {
-    let mut site = Site::unpack("98a12fe-stopped");
+fn a_snapshot_of_0_3_in_etcds_format_is_restored() {
+    let mut site = UnpackedFixture::unpack("98a12fe-stopped");
     restore_and_compare(&mut site, "etcd.db");
     assert_password('e');
 }
@@ -44,7 +44,7 @@ fn a_snapshot_of_98a12fe_in_etcds_format_is_restored() {
 #[test]
 fn saving_from_an_old_directory_leaves_it_unchanged() {
     for fixture in ["8844516-killed", "9167f3d-killed", "98a12fe-killed"] {
-        let mut site = Site::unpack(fixture);
+        let mut site = UnpackedFixture::unpack(fixture);
         let before = site.checksums("a");
         site.run('e', "snapshot save salvaged.snap --from-data-dir a");
         assert_eq!(site.checksums("a"), before);
@@ -54,7 +54,7 @@ fn saving_from_an_old_directory_leaves_it_unchanged() {
 
 #[test]
 fn nodes_join_a_migrated_one_from_an_old_copy_an_old_snapshot_and_nothing() {
-    let mut site = Site::unpack("8844516-stopped");
+    let mut site = UnpackedFixture::unpack("8844516-stopped");
     let copy =
         std::process::Command::new("cp").args(["-R", "a", "b"]).current_dir(site.path("")).status();
     assert!(copy.expect("cp").success());

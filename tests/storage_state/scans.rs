@@ -1,6 +1,6 @@
 //! Transactions whose ranges the leader has scanned at an earlier revision.
 
-use chainfire::machine::{ApplyLimits, Rules, StoredResponse, apply_logged, scan_txn};
+use chainfire::machine::{ApplyLimits, RequestRules, StoredResponse, apply_logged, scan_txn};
 use chainfire::storage::StateStore;
 use chainfire::types::command_format::COMMAND_FORMAT_4;
 use chainfire::types::scanned::Scanned;
@@ -14,7 +14,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::storage_state::support::{command, execute, manual_flush, open};
 
-const RULES: Rules = Rules::of_format(COMMAND_FORMAT_4);
+const RULES: RequestRules = RequestRules::of_format(COMMAND_FORMAT_4);
 
 fn put(key: String, value: u8) -> PutRequest {
     PutRequest { key: key.into(), value: vec![value].into(), ..PutRequest::default() }

@@ -151,11 +151,11 @@ impl MemoryView {
             }
             Change::Compact(revision) => self.compact(revision),
             Change::RecordResponse { client, recorded } => self.record(client, recorded),
-            Change::RefuseBegun { before_ms } => {
+            Change::SetSessionCutoff { before_ms } => {
                 assert!(before_ms > self.forgotten.sessions_before_ms);
                 self.forgotten.sessions_before_ms = before_ms;
             }
-            Change::RefuseDated { through_seconds } => {
+            Change::SetSignatureCutoff { through_seconds } => {
                 assert!(through_seconds >= self.forgotten.signatures_through_seconds);
                 self.forgotten.signatures_through_seconds = through_seconds;
             }

@@ -29,7 +29,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 const IDLE_FOLLOW_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long the leader may take to confirm that it has every committed entry.
-const CONFIRM_MAX: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size added to each entry besides its commands. It bounds the number of entries in an object.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -154,7 +154,7 @@ impl Archiver {
     /// Returns the log position that the next upload continues from.
     async fn resume(&self, archive: &Archive) -> Result<LogName, Failure> {
         let end = self.find_end(archive).await?;
-        let deadline = Instant::now() + CONFIRM_MAX;
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
         self.handles.raft.read_barrier(deadline).await?;
         let applied = self.applied_index();
         // The histories diverge after --force-new-cluster, or when the disk of a single member is
@@ -171,7 +171,7 @@ impl Archiver {
                 url = archive.url(),
                 "the archive has entries that this cluster lacks; starting a new one beside it"
             );
-            self.handles.raft.propose(&write, Instant::now() + CONFIRM_MAX).await?;
+            self.handles.raft.propose(&write, Instant::now() + CONFIRM_TIMEOUT).await?;
             return Err(OTHER_HISTORY.into());
         }
         let progress = &mut self.record().progress.lock();

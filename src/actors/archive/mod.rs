@@ -28,7 +28,7 @@ use crate::auth::ClusterKey;
 use crate::clock::wall;
 use crate::config::{ArchiveConfig, ArchiveUrl};
 use crate::runtime::blocking;
-use crate::storage::archive::{Archive, Bucket, Mark};
+use crate::storage::archive::{Archive, Bucket, TimelineMark};
 use crate::telemetry::NodeMetrics;
 use crate::types::archive::{ArchiveStatus, Point};
 
@@ -36,7 +36,7 @@ use crate::types::archive::{ArchiveStatus, Point};
 const MARK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the last upload may delay a shutdown. The supervisor waits 5 s for an actor.
-const FLUSH_MAX: Duration = Duration::from_secs(4);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -106,7 +106,7 @@ impl ChildActor for ArchiveActor {
     async fn stop(&mut self) {
         let archiver = &self.archiver;
         let Some(archive) = archiver.record().progress.lock().archive.take() else { return };
-        let flushed = tokio::time::timeout(FLUSH_MAX, Box::pin(archiver.flush(&archive))).await;
+        let flushed = tokio::time::timeout(FLUSH_TIMEOUT, Box::pin(archiver.flush(&archive))).await;
         if let Err(error) = flushed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             tracing::warn!(%error, "the last writes may not be archived yet");
         }
@@ -137,7 +137,7 @@ impl Archiver {
             && let Some(hash) = self.raft.state().hash_at(index)
         {
             let point = Point { index, revision: now.revision, time_ms: now_ms() };
-            self.record().timeline.lock().push(Mark { point, hash });
+            self.record().timeline.lock().push(TimelineMark { point, hash });
         }
     }
 
@@ -184,7 +184,7 @@ impl Archiver {
     }
 
     fn uploads(&self) -> bool {
-        self.handles.raft.leads() && self.raft.trust().check_serves().is_ok()
+        self.handles.raft.is_leader() && self.raft.trust().check_serves().is_ok()
     }
 
     /// Records the outcome of an attempt, and pauses after a failure.

@@ -6,7 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::storage::archive::{Archive, Chain, LogName, Mark};
+use crate::storage::archive::{Archive, Chain, LogName, TimelineMark};
 use crate::types::archive::{ArchiveStatus, Point};
 
 /// The maximum number of marks. When it is reached, every second mark in the older half is dropped.
@@ -19,7 +19,7 @@ const RANGES_MAX: usize = 100;
 /// The times at which this member applied its entries. Older marks are thinned out.
 #[derive(Default)]
 pub(in crate::actors) struct Timeline {
-    marks: Vec<Mark>,
+    marks: Vec<TimelineMark>,
     /// The offset in `marks` at which the thinned-out part ends. No later mark has been dropped.
     thinned: usize,
 }
@@ -44,7 +44,7 @@ pub(in crate::actors) struct Progress {
 }
 
 impl Timeline {
-    pub(super) fn push(&mut self, mark: Mark) {
+    pub(super) fn push(&mut self, mark: TimelineMark) {
         if self.marks.len() == MARKS_MAX {
             let mut positions = 0..;
             self.marks.retain(|_| {
@@ -63,7 +63,7 @@ impl Timeline {
         self.marks.last().map(|mark| mark.point)
     }
 
-    pub(super) fn within(&self, entries: RangeInclusive<u64>) -> Vec<Mark> {
+    pub(super) fn within(&self, entries: RangeInclusive<u64>) -> Vec<TimelineMark> {
         let later =
             &self.marks[self.marks.partition_point(|it| it.point.index < *entries.start())..];
         later.iter().take_while(|it| entries.contains(&it.point.index)).copied().collect()
@@ -127,7 +127,7 @@ mod tests {
     fn the_timeline_is_bounded_and_resolves_only_unthinned_times() {
         let (mut timeline, marks) = (Timeline::default(), 864_000);
         for index in 1..=marks {
-            timeline.push(Mark {
+            timeline.push(TimelineMark {
                 point: Point { index, revision: index, time_ms: 100 * index },
                 hash: StateHash::EMPTY,
             });

@@ -115,7 +115,7 @@ fn reload(args: &AuthArgs) {
     let tables = Arc::clone(&args.access.borrow());
     args.publish.send_replace(Arc::new(AuthView::new(tables)));
     if let Some(keyring) = &args.keyring {
-        keyring.cache().forget(&keyring.in_force());
+        keyring.cache().forget(&keyring.active_keys());
         if has_foreign_cluster_key(keyring, &args.access.borrow()) {
             args.exit.report(ExitReason::OtherClusterKey);
         }
@@ -135,5 +135,5 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
 /// Returns whether the cluster key decrypts none of the secrets in the state, so that the node
 /// could authenticate nobody.
 fn has_foreign_cluster_key(keyring: &Keyring, tables: &AccessTables) -> bool {
-    keyring.unseals_no_key(tables) && !keyring.may_replace_key(tables)
+    keyring.decrypts_no_key(tables) && !keyring.may_replace_key(tables)
 }

@@ -17,7 +17,7 @@ use crate::types::{AccessOperation, AccessTables, Operation, RequestError};
 use crate::{clock, entropy};
 
 /// The timeout of one proposal.
-const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which this node checks whether it is the leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -25,13 +25,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessWatch) {
     let next = || next_step(&keyring, &access.borrow());
     while let Some((step, done)) = next() {
-        if raft.leads() {
-            let deadline = Instant::now() + PROPOSAL_MAX;
+        if raft.is_leader() {
+            let deadline = Instant::now() + PROPOSAL_TIMEOUT;
             match raft.propose_internal(Operation::Access(step), deadline).await {
                 Ok(_) => tracing::info!("{done}"),
                 Err(RequestError::Operation(error)) => {
                     tracing::warn!(%error, "cannot create an access key for root");
-                    sleep(PROPOSAL_MAX).await;
+                    sleep(PROPOSAL_TIMEOUT).await;
                 }
                 Err(error) => tracing::debug!(%error, "root has no access key yet"),
             }
@@ -46,7 +46,7 @@ fn next_step(keyring: &Keyring, tables: &AccessTables) -> Option<(AccessOperatio
     if !tables.is_bootstrapped() {
         return Some((AccessOperation::Bootstrap(key()), "created the root user"));
     }
-    if !(keyring.unseals_no_key(tables)
+    if !(keyring.decrypts_no_key(tables)
         && keyring.may_replace_key(tables)
         && tables.users.contains_key(ROOT))
     {

@@ -7,7 +7,7 @@ use crate::types::RequestError;
 pub enum Denial {
     /// The access key or its user was deactivated or removed after the connection was opened.
     #[error("access key {access_key_id} is no longer accepted")]
-    KeyNotInForce {
+    KeyInactive {
         /// The ID of the access key.
         access_key_id: String,
     },
@@ -19,13 +19,13 @@ pub enum Denial {
     },
     /// The request comes from outside the networks that the access key is restricted to.
     #[error("access key {access_key_id} is not accepted from this address; see `key list`")]
-    KeyFromElsewhere {
+    KeyAddressNotAllowed {
         /// The ID of the access key.
         access_key_id: String,
     },
     /// The access key is restricted to reading one key range.
     #[error("access key {access_key_id} is only for reading some keys; see `whoami`")]
-    KeyOnlyReads {
+    KeyReadOnly {
         /// The ID of the access key.
         access_key_id: String,
     },
@@ -43,10 +43,10 @@ impl Denial {
     /// Returns the label used in metrics and audit records.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::KeyNotInForce { .. } => "key_not_in_force",
+            Self::KeyInactive { .. } => "key_not_in_force",
             Self::KeyExpired { .. } => "key_ended",
-            Self::KeyFromElsewhere { .. } => "key_from_elsewhere",
-            Self::KeyOnlyReads { .. } => "key_only_reads",
+            Self::KeyAddressNotAllowed { .. } => "key_from_elsewhere",
+            Self::KeyReadOnly { .. } => "key_only_reads",
             Self::NotPermitted { .. } => "not_permitted",
         }
     }

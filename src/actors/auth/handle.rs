@@ -84,7 +84,7 @@ impl AuthHandle {
     }
 
     /// Returns whether requests can be authenticated yet, which requires the first user to exist.
-    pub fn is_founded(&self) -> bool {
+    pub fn is_bootstrapped(&self) -> bool {
         self.keyring.as_ref().is_none_or(|keyring| keyring.has_users())
     }
 
@@ -157,17 +157,17 @@ fn check_credential(
     let Credential { access_key_id, from } = credential;
     let id = || access_key_id.to_owned();
     if !view.is_active(access_key_id, principal) {
-        return Err(Denial::KeyNotInForce { access_key_id: id() });
+        return Err(Denial::KeyInactive { access_key_id: id() });
     }
     let Some(limits) = view.limits_of(access_key_id) else { return Ok(()) };
     if limits.is_over(clock::wall().as_secs()) {
         return Err(Denial::KeyExpired { access_key_id: id() });
     }
     if !limits.is_from(from) {
-        return Err(Denial::KeyFromElsewhere { access_key_id: id() });
+        return Err(Denial::KeyAddressNotAllowed { access_key_id: id() });
     }
     if limits.only_reads.as_ref().is_some_and(|range| !only_reads(range, action)) {
-        return Err(Denial::KeyOnlyReads { access_key_id: id() });
+        return Err(Denial::KeyReadOnly { access_key_id: id() });
     }
     Ok(())
 }

@@ -92,8 +92,8 @@ impl Keyring {
     }
 
     /// Returns the currently active access keys, for use by one request.
-    pub fn in_force(self: &Arc<Self>) -> KeysInForce {
-        KeysInForce { view: Arc::clone(&self.views.borrow()), ring: Arc::clone(self) }
+    pub fn active_keys(self: &Arc<Self>) -> ActiveKeys {
+        ActiveKeys { view: Arc::clone(&self.views.borrow()), ring: Arc::clone(self) }
     }
 
     /// Returns the cache of derived signing keys.
@@ -230,7 +230,7 @@ impl Keyring {
     }
 
     /// Returns whether access keys exist and the cluster key decrypts none of them.
-    pub(super) fn unseals_no_key(&self, tables: &AccessTables) -> bool {
+    pub(super) fn decrypts_no_key(&self, tables: &AccessTables) -> bool {
         !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
     }
 
@@ -301,12 +301,12 @@ fn password_id(user: &str) -> String {
 
 /// The access keys that are active at one moment.
 #[derive(Clone)]
-pub struct KeysInForce {
+pub struct ActiveKeys {
     view: Arc<AuthView>,
     ring: Arc<Keyring>,
 }
 
-impl KeyLookup for KeysInForce {
+impl KeyLookup for ActiveKeys {
     fn find(&self, access_key_id: &str) -> Option<KnownKey> {
         if access_key_id == NODE_KEY_ID {
             let principal = Principal::joining_node();
@@ -336,7 +336,7 @@ pub struct ClientKeys(pub Arc<Keyring>);
 
 impl SessionKeys for ClientKeys {
     fn signing_key(&self, access_key_id: &str, scope: &Scope) -> (Option<Principal>, SigningKey) {
-        self.0.cache.signing_key(&self.0.in_force(), access_key_id, scope)
+        self.0.cache.signing_key(&self.0.active_keys(), access_key_id, scope)
     }
 
     fn knows_keys(&self, access_key_id: &str) -> bool {
@@ -370,9 +370,9 @@ mod tests {
         assert_eq!(other.open(&key).unwrap_err(), UnsealError::DoesNotOpen);
         let edits = [AccessEdit::SetUser(user), AccessEdit::SetKey(key)];
         let tables = AccessTables::default().edited(1, &edits);
-        assert!(ring.in_force().find(&credentials.access_key_id).is_none(), "not there yet");
+        assert!(ring.active_keys().find(&credentials.access_key_id).is_none(), "not there yet");
         publish.send_replace(Arc::new(AuthView::new(Arc::new(tables))));
-        let keys = ring.in_force();
+        let keys = ring.active_keys();
         let known = keys.find(&credentials.access_key_id).expect("in force");
         assert_eq!(known.principal, Principal("ann".into()));
         let secret = keys.secret(&credentials.access_key_id).expect("it opens");
@@ -395,8 +395,8 @@ mod tests {
         let token = ring.log_in("ann", "first", 100).expect("the right password");
         let user = ring.bearer(&token, 99).expect("a valid token");
         assert_eq!(user.principal, Principal("ann".into()));
-        assert!(ring.in_force().find(&user.access_key_id).is_none(), "a password signs nothing");
-        let is_active = || ring.in_force().view.is_active(&user.access_key_id, &user.principal);
+        assert!(ring.active_keys().find(&user.access_key_id).is_none(), "a password signs nothing");
+        let is_active = || ring.active_keys().view.is_active(&user.access_key_id, &user.principal);
         assert!(is_active());
         for (name, password) in [("ann", "First"), ("ann", ""), ("bob", "first"), ("", "first")] {
             assert_eq!(ring.log_in(name, password, 100), None, "{name} {password}");
@@ -445,7 +445,7 @@ mod tests {
             let ring = with(user(active));
             assert_eq!(ring.certified("ann").is_some(), active);
             assert!(ring.certified("bob").is_none());
-            let keys = ring.in_force();
+            let keys = ring.active_keys();
             assert_eq!(keys.view.is_active(&ann.access_key_id, &ann.principal), active);
             assert!(keys.find(&ann.access_key_id).is_none(), "a certificate signs nothing");
         }
@@ -454,10 +454,10 @@ mod tests {
     #[test]
     fn joining_nodes_have_their_own_access_key() {
         let (ring, cluster) = ring(AccessTables::default());
-        let found = ring.in_force().find(NODE_KEY_ID).expect("always in force");
+        let found = ring.active_keys().find(NODE_KEY_ID).expect("always in force");
         assert_eq!(found.principal, Principal::joining_node());
-        let secret = ring.in_force().secret(NODE_KEY_ID).expect("derived");
+        let secret = ring.active_keys().secret(NODE_KEY_ID).expect("derived");
         assert_ne!(secret.expose(), cluster.peer_secret.expose());
-        assert!(ring.in_force().find(PEER_KEY_ID).is_none());
+        assert!(ring.active_keys().find(PEER_KEY_ID).is_none());
     }
 }

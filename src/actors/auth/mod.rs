@@ -30,6 +30,6 @@ pub(super) use actor::AuthActor;
 pub(super) use actor::AuthMessage;
 pub use denial::Denial;
 pub use handle::{AuthHandle, Credential};
-pub use keyring::{ClientKeys, Keyring, KeysInForce};
+pub use keyring::{ActiveKeys, ClientKeys, Keyring};
 pub use peer_keys::PeerKeys;
 pub use view::{AccessWatch, AuthView};

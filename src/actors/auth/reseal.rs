@@ -16,7 +16,7 @@ use crate::entropy;
 use crate::types::Operation;
 
 /// The timeout of one proposal.
-const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which this node checks whether it is the leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -29,8 +29,8 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: Acc
         let rest = keyring.resealed(&tables, &mut entropy::source());
         is_done &= rest.is_none();
         match rest {
-            Some(operation) if raft.leads() => {
-                let deadline = Instant::now() + PROPOSAL_MAX;
+            Some(operation) if raft.is_leader() => {
+                let deadline = Instant::now() + PROPOSAL_TIMEOUT;
                 if let Err(error) =
                     raft.propose_internal(Operation::Access(operation), deadline).await
                 {

@@ -21,7 +21,7 @@ use crate::types::{AccessOperation, Operation};
 /// How long uses are collected, so that many access keys share one command.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout of one proposal.
-const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of access keys in one command.
 const KEYS_MAX: usize = 1_000;
 
@@ -62,7 +62,7 @@ pub(super) async fn run(uses: Arc<KeyUsage>, raft: RaftHandle) {
         uses.collected.notified().await;
         sleep(COLLECT_INTERVAL).await;
         let Some(operation) = uses.take() else { continue };
-        let deadline = Instant::now() + PROPOSAL_MAX;
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         if let Err(error) = raft.propose_internal(Operation::Access(operation), deadline).await {
             tracing::debug!(%error, "cannot record the use of access keys yet");
         }

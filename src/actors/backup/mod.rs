@@ -50,7 +50,7 @@ use crate::types::member_health::ForeignBackups;
 /// clock, which may jump.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The timeout of one readiness check.
-const READY_CHECK_MAX: Duration = Duration::from_secs(2);
+const READY_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The messages of the backup actor. They all come from its own tasks.
 pub enum BackupMessage {
@@ -191,7 +191,7 @@ impl Backups {
     /// would contain it.
     async fn store(&self) -> Option<Store> {
         let NodeHandles { raft, members, .. } = &self.handles;
-        self.handles.check_ready(Instant::now() + READY_CHECK_MAX).await.ok()?;
+        self.handles.check_ready(Instant::now() + READY_CHECK_TIMEOUT).await.ok()?;
         let (node, registry) = (raft.node(), StoreRegistry::clone(&members.node_registry()));
         let (cluster_id, applied_index) = (node.cluster_id, raft.progress().applied_index);
         let is_registered = registry.incarnations.contains_key(&node.node_id);

@@ -30,7 +30,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the actor compacts while there is enough space.
 const COMPACT_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one proposal.
-const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The messages of the compaction actor. None has a reply.
 pub enum CompactionMessage {
@@ -130,12 +130,12 @@ fn by_settings(state: &mut CompactionActor) -> Option<u64> {
     let unwatched = CompactionInput { now_ms, revision, compact_revision, watched_from: None };
     // Try without the watches first. There is usually nothing to compact, and `behind` has to visit
     // every watch.
-    target(config, &state.timeline, unwatched).filter(|_| raft.leads())?;
+    target(config, &state.timeline, unwatched).filter(|_| raft.is_leader())?;
     target(config, &state.timeline, CompactionInput { watched_from: hub.behind(), ..unwatched })
 }
 
 async fn compact(raft: &RaftHandle, revision: u64) -> Result<(), RequestError> {
-    let deadline = Instant::now() + PROPOSAL_MAX;
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     match raft.propose_internal(Operation::Compact(CompactRequest { revision }), deadline).await {
         // `Compacted` means that another compaction came first.
         Ok(_) | Err(RequestError::Operation(OperationError::Compacted { .. })) => Ok(()),

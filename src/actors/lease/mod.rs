@@ -33,7 +33,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// interleave.
 const EXPIRY_BATCH_MAX: usize = 64;
 /// The timeout of one proposal.
-const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of renewal batches in flight. Renewals wait for the previous batch only until
 /// the next tick. On a slow network, waiting for it to finish would double their latency.
 const BATCHES_MAX: usize = 8;
@@ -162,7 +162,7 @@ fn begin_batch(state: &mut LeaseActor, limit: usize) {
 async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
     let ids: Vec<LeaseId> =
         batch.iter().flat_map(|(renewal, _)| renewal.ids.iter().copied()).collect();
-    let deadline = Instant::now() + PROPOSAL_MAX;
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     let renewed = loop {
         let renewed =
             raft.propose_internal(Operation::RenewLeases { ids: ids.clone() }, deadline).await;
@@ -191,7 +191,7 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
 
 /// Starts expiring the leases that are due, if this node is the leader.
 fn expire_due(state: &mut LeaseActor) {
-    if state.is_expiring || !state.raft.leads() || !state.raft.has_leases() {
+    if state.is_expiring || !state.raft.is_leader() || !state.raft.has_leases() {
         return;
     }
     let raft = state.raft.clone();
@@ -206,7 +206,7 @@ fn expire_due(state: &mut LeaseActor) {
     state.myself.run("expiry", async move {
         if due.is_empty() {
             // An empty renewal only writes the time to the log. The next tick retries a failure.
-            let deadline = Instant::now() + PROPOSAL_MAX;
+            let deadline = Instant::now() + PROPOSAL_TIMEOUT;
             let _ =
                 raft.propose_internal(Operation::RenewLeases { ids: Vec::new() }, deadline).await;
         }
@@ -219,7 +219,7 @@ fn expire_due(state: &mut LeaseActor) {
 
 /// Expires leases concurrently, and returns whether every proposal succeeded.
 async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
-    let deadline = Instant::now() + PROPOSAL_MAX;
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
     let proposals = due.into_iter().map(|(id, deadline_ms)| {
         raft.propose_internal(Operation::ExpireLease { id, deadline_ms }, deadline)
     });

@@ -25,7 +25,7 @@ use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 /// How often the joins are checked.
 const TICK: Duration = Duration::from_millis(100);
 /// The timeout of one attempt to publish this node's registration.
-const PUBLISH_ATTEMPT_MAX: Duration = Duration::from_secs(5);
+const PUBLISH_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed attempt to publish.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
 /// A node that has not heard from a leader for this long checks whether it is still a member.
@@ -143,7 +143,7 @@ impl ChildActor for MembershipActor {
 /// Retries until the replicated state has this node's current registration.
 async fn publish_until_done(MembershipArgs { context, own, exit, .. }: MembershipArgs) {
     loop {
-        match publish(&context, &own, Instant::now() + PUBLISH_ATTEMPT_MAX).await {
+        match publish(&context, &own, Instant::now() + PUBLISH_ATTEMPT_TIMEOUT).await {
             Ok(()) => return tracing::debug!(client_addr = own.client_addr, "published"),
             Err(PublishError::NotRecognised(reason)) => {
                 return exit.report(ExitReason::NotRecognised(reason));
@@ -176,7 +176,7 @@ fn check_membership(state: &mut MembershipActor) {
     // A removed learner still reports its last leader. Only the silence reveals the removal.
     let is_member = view.contains(raft.node().node_id);
     // A leader that was removed while it was unreachable never learns of the next term.
-    let belongs = is_member && !view.leads && members.unheard() < SILENCE_MAX;
+    let belongs = is_member && !view.is_leader && members.unheard() < SILENCE_MAX;
     state.was_member |= is_member;
     if belongs || view.nodes.is_empty() {
         (state.next_check_at, state.unanswered, state.unreached) = (None, 0, 0);
@@ -211,7 +211,7 @@ fn on_status_known(state: &mut MembershipActor, status: Option<MembershipStatus>
         Some(MembershipStatus::JoinFailed { reason }) => {
             state.args.exit.report(ExitReason::JoinFailed(reason));
         }
-        Some(MembershipStatus::Member) if !state.args.context.members.is_led() => {
+        Some(MembershipStatus::Member) if !state.args.context.members.has_recent_leader() => {
             (state.unanswered, state.unreached) = (0, state.unreached + 1);
             if state.unreached.is_multiple_of(UNREACHED_EVERY) {
                 let MembershipArgs { context, own, exit, .. } = state.args.clone();

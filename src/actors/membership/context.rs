@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::live::LiveJoins;
+use super::live::JoinTransfers;
 use crate::actors::raft::{MembershipView, RaftHandle, RaftMembers};
 use crate::actors::snapshot::SnapshotHandle;
 use crate::runtime::Tasks;
@@ -17,7 +17,7 @@ use crate::types::{
 /// a few hundred entries behind.
 pub(super) const LAG_MAX: u64 = 1_000;
 /// The timeout of a membership change.
-pub(super) const CHANGE_MAX: Duration = Duration::from_secs(10);
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed attempt.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -30,7 +30,7 @@ pub struct MembershipContext {
     /// The actor's tasks.
     pub(super) tasks: Tasks,
     /// The progress of the snapshot transfers to joining nodes.
-    pub(super) live: Arc<LiveJoins>,
+    pub(super) live: Arc<JoinTransfers>,
     /// Whether a node may join only after `member expect` has announced it.
     pub(super) announced_joins_only: bool,
 }

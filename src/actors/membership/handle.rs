@@ -66,7 +66,7 @@ impl MembershipHandle {
     ) -> Result<ClusterResponse, RequestError> {
         let give_up = deadline.min(Instant::now() + LEADER_WAIT_MAX);
         loop {
-            let tried = match self.context.members.leader_elsewhere() {
+            let tried = match self.context.members.remote_leader() {
                 None => self.execute_here(request.clone(), deadline).await,
                 Some((leader, peer_addr)) => {
                     let lane = self.context.members.connection(leader, &peer_addr, Lane::Control);
@@ -108,7 +108,7 @@ impl MembershipHandle {
     }
 
     /// Starts a membership check, because a peer reported that this node may have been removed.
-    pub fn check_standing(&self) {
+    pub fn start_membership_check(&self) {
         // If the mailbox is full or closed, the periodic check covers it.
         let _ = self.mailbox.send(MembershipMessage::CheckMembership);
     }

@@ -16,7 +16,7 @@ const RATE_WINDOW: Duration = Duration::from_secs(5);
 
 /// The snapshot transfers that this node has started for joins.
 #[derive(Default)]
-pub(super) struct LiveJoins {
+pub(super) struct JoinTransfers {
     transfers: Mutex<BTreeMap<JoinId, Transfer>>,
 }
 
@@ -26,7 +26,7 @@ struct Transfer {
     samples: VecDeque<(Instant, u64)>,
 }
 
-impl LiveJoins {
+impl JoinTransfers {
     /// Tracks a transfer until the guard is dropped.
     pub(super) fn track(
         self: &std::sync::Arc<Self>,
@@ -109,7 +109,7 @@ fn stage(phase: &SeedPhase) -> &'static str {
 
 /// Stops tracking a transfer when it is dropped.
 pub(super) struct TrackedTransfer {
-    live: std::sync::Arc<LiveJoins>,
+    live: std::sync::Arc<JoinTransfers>,
     join_id: JoinId,
 }
 

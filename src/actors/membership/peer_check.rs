@@ -66,9 +66,9 @@ impl PeerCheck {
         if let Some(belongs) = self.known_verdict(members, node) {
             return belongs;
         }
-        let leader = members.leader_elsewhere();
+        let leader = members.remote_leader();
         let belongs = match &leader {
-            None => !members.view().leads && !members.was_removed(node),
+            None => !members.view().is_leader && !members.was_removed(node),
             Some((leader, address)) => {
                 let peer = members.connection(*leader, address, Lane::Control);
                 peer.knows(node, peer.quick_limit())
@@ -90,12 +90,12 @@ impl PeerCheck {
         if members.knows(node).unwrap_or(true) {
             return Some(true);
         }
-        if !members.is_led() {
+        if !members.has_recent_leader() {
             return Some(!members.was_removed(node) && !planted(Fault::StaleMemberRefuses));
         }
         let verdict = *self.verdicts.lock().get(&node)?;
         let is_valid =
-            verdict.belongs || verdict.leader == members.leader_elsewhere().map(|(id, _)| id);
+            verdict.belongs || verdict.leader == members.remote_leader().map(|(id, _)| id);
         (is_valid && Instant::now() < verdict.until).then_some(verdict.belongs)
     }
 

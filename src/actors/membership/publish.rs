@@ -25,7 +25,7 @@ use crate::types::{
 };
 
 /// How long the leader may take to change an address. It connects to the old one and the new one.
-const UPDATE_MAX: Duration = Duration::from_secs(10);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The information that a node registers about itself in the replicated state.
 #[derive(Clone, Debug)]
@@ -113,14 +113,14 @@ pub(super) async fn publish(
     if is_new || known.len() > 1 {
         // Even without a new address, the update makes the leader drop an unused fallback.
         let (node, client_addr) = (node_id.to_string(), Some(client_addr));
-        let Some((leader, leader_addr)) = members.leader_elsewhere() else {
-            let deadline = Instant::now() + UPDATE_MAX;
+        let Some((leader, leader_addr)) = members.remote_leader() else {
+            let deadline = Instant::now() + UPDATE_TIMEOUT;
             update_addresses(context, &node, peer_addr, client_addr, deadline).await?;
             return Ok(());
         };
         let leader = members.connection(leader, &leader_addr, Lane::Control);
         let request = ClusterRequest::Update { node, peer_addr, client_addr };
-        let updated = leader.cluster(request, UPDATE_MAX).await;
+        let updated = leader.cluster(request, UPDATE_TIMEOUT).await;
         updated.map_err(|error| RequestError::Unavailable { reason: error.to_string() })?;
         return Ok(());
     }
@@ -203,7 +203,7 @@ pub(super) async fn announce(
     let sent = others.map(|member| {
         let peer = members.connection(member.id, &member.peer_addr, Lane::Control);
         let request = request.clone();
-        Box::pin(async move { peer.cluster(request, UPDATE_MAX).await })
+        Box::pin(async move { peer.cluster(request, UPDATE_TIMEOUT).await })
     });
     let sent: Vec<_> = sent.collect();
     if !sent.is_empty()

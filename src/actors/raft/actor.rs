@@ -21,7 +21,7 @@ use crate::config::RaftConfig;
 use crate::runtime::Tasks;
 
 /// The timeout of a leadership transfer.
-const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The messages of the raft actor.
 pub enum RaftMessage {
@@ -109,7 +109,7 @@ async fn hand_over(parts: &Parts) {
     let successors = parts.members.view().successors(parts.engine.node().node_id);
     let Some(&successor) = successors.first() else { return };
     tracing::info!(successor, "handing over leadership");
-    if !parts.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await {
+    if !parts.election.hand_over_to(successor, Instant::now() + HAND_OVER_TIMEOUT).await {
         tracing::warn!(successor, "leadership transfer timed out");
     }
 }

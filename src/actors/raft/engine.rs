@@ -149,7 +149,7 @@ impl Engine {
     }
 
     /// Returns when a request with this deadline stops waiting for a leader.
-    pub(super) fn give_up_at(&self, deadline: Instant) -> Instant {
+    pub(super) fn leader_wait_deadline(&self, deadline: Instant) -> Instant {
         let now = Instant::now();
         let left = deadline.saturating_duration_since(now);
         let margin = (left / 4).clamp(RESPONSE_MARGIN_MIN, RESPONSE_MARGIN_MAX);
@@ -182,7 +182,7 @@ impl Engine {
     }
 
     /// Returns whether this node believes that it is the leader.
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.leader_id() == Some(self.node.node_id)
     }
 

@@ -127,8 +127,8 @@ impl RaftHandle {
     }
 
     /// Returns whether this node believes that it is the leader.
-    pub fn leads(&self) -> bool {
-        self.parts.engine.leads()
+    pub fn is_leader(&self) -> bool {
+        self.parts.engine.is_leader()
     }
 
     /// Subscribes to changes of this node's leadership.

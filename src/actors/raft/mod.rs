@@ -43,7 +43,7 @@ pub(super) use actor::{RaftActor, RaftArgs, RaftMessage};
 pub use engine::NodeDescription;
 pub use error::ConsensusError;
 pub use handle::{LeadershipWatch, RaftHandle};
-pub use integrity::{ask_hash, is_held};
+pub use integrity::{fetch_state_hash, is_supported_by};
 pub use log::RaftSnapshots;
 pub use members::RaftMembers;
 pub(super) use members::{ChangeError, MembershipChange, MembershipView};

@@ -107,8 +107,8 @@ impl RaftPeers {
     ///
     /// # Errors
     /// Fails if consensus has stopped.
-    pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
-        self.parts.members.is_founded().await
+    pub async fn is_initialized(&self) -> Result<bool, ConsensusError> {
+        self.parts.members.is_initialized().await
     }
 
     /// Returns this node's state hash at `index`.

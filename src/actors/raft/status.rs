@@ -32,9 +32,9 @@ impl RaftHandle {
     pub fn progress(&self) -> Progress {
         let metrics = self.parts.engine.metrics();
         let applied = self.parts.engine.state().applied().borrow().log_id;
-        let is_led = self.parts.election.is_led();
+        let has_recent_leader = self.parts.election.has_recent_leader();
         Progress {
-            leader_id: metrics.current_leader.filter(|_| is_led),
+            leader_id: metrics.current_leader.filter(|_| has_recent_leader),
             role: role_of(metrics.state),
             term: metrics.current_term,
             last_log_index: metrics.last_log_index.unwrap_or(0),

@@ -12,7 +12,7 @@ use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::{LogOperation, StoreId, StoreRegistry};
 
 /// The timeout of one proposal.
-const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two attempts while the store has no ID.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -25,12 +25,13 @@ impl RaftHandle {
             registry.store_id.is_none() && registry.written_format() >= COMMAND_FORMAT_4
         };
         while registry.wait_for(lacks_id).await.is_ok() {
-            if self.parts.engine.leads() {
+            if self.parts.engine.is_leader() {
                 let operation = LogOperation::InitializeStore(StoreId(entropy::draw()));
                 let write = ForwardedWrite::of_cluster(operation);
                 // Boxed, because the task would otherwise keep its size for the life of the node.
-                let proposed =
-                    Box::pin(self.parts.writes.propose_local(write, Instant::now() + ATTEMPT_MAX));
+                let proposed = Box::pin(
+                    self.parts.writes.propose_local(write, Instant::now() + ATTEMPT_TIMEOUT),
+                );
                 if let Err(error) = proposed.await {
                     tracing::debug!(%error, "the store ID was not set; retrying");
                 }

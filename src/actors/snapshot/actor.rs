@@ -5,7 +5,7 @@ use std::time::Duration;
 use ractor::ActorProcessingErr;
 
 use super::apply::{self, ApplyMessage, Receiver};
-use super::export::{IDLE_MAX, export};
+use super::export::{IDLE_TIMEOUT, export};
 use super::handle::SnapshotHandle;
 use super::preseed::Preseed;
 use super::transfer::Seedings;
@@ -65,7 +65,7 @@ impl ChildActor for SnapshotActor {
     ) -> Result<Self, ActorProcessingErr> {
         let tasks = myself.tasks().clone();
         let stall_max = Duration::from_millis(config.transfer_stall_ms);
-        myself.every("timer", IDLE_MAX.min(stall_max) / 2, || SnapshotMessage::Sweep);
+        myself.every("timer", IDLE_TIMEOUT.min(stall_max) / 2, || SnapshotMessage::Sweep);
         let (raft, incoming) = (handle.context.raft.clone(), handle.context.incoming.clone());
         let seedings = Seedings::new(raft.clone(), stall_max, tasks.clone());
 

@@ -33,7 +33,7 @@ const OPEN_MAX: usize = 8;
 /// The maximum number of exports that clients are waiting for. Further clients retry.
 const EXPORTS_MAX: usize = 64;
 /// A snapshot is closed after this long without a read.
-pub(super) const IDLE_MAX: Duration = Duration::from_secs(60);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a request waits for a snapshot that is being written.
 const EXPORT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of pieces in memory for all clients, plus one read-ahead piece per stream.
@@ -93,7 +93,7 @@ impl Downloads {
         let alike =
             open.values().filter(|it| it.source.file().is_some() == source.file().is_some());
         if alike.count() >= OPEN_MAX && !open.contains_key(&digest) {
-            let retry_after_ms = u64::try_from(IDLE_MAX.as_millis()).unwrap_or(u64::MAX);
+            let retry_after_ms = u64::try_from(IDLE_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
             return Err(RequestError::Overloaded { retry_after_ms });
         }
         let read = Instant::now();
@@ -114,8 +114,8 @@ impl Downloads {
 
     /// Closes idle snapshots.
     pub(super) fn sweep(&self) {
-        self.open.lock().retain(|_, download| download.read.elapsed() < IDLE_MAX);
-        self.exports.lock().retain(|_, (_, requested_at)| requested_at.elapsed() < IDLE_MAX);
+        self.open.lock().retain(|_, download| download.read.elapsed() < IDLE_TIMEOUT);
+        self.exports.lock().retain(|_, (_, requested_at)| requested_at.elapsed() < IDLE_TIMEOUT);
     }
 }
 

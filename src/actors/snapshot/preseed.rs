@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::handle::SnapshotHandle;
 use super::sources::{Candidate, order};
-use super::transfer::{UNPOLLED_MAX, is_over};
+use super::transfer::{UNPOLLED_TIMEOUT, is_finished};
 use crate::actors::transfer::OpenSnapshot;
 use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::{
@@ -23,11 +23,11 @@ use crate::types::{LogId, NodeId};
 /// How often a source is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of one poll.
-const POLL_MAX: Duration = Duration::from_secs(3);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that is unreachable for this long is abandoned.
-const SOURCE_LOST_MAX: Duration = Duration::from_secs(10);
+const SOURCE_LOST_TIMEOUT: Duration = Duration::from_secs(10);
 
-const _: () = assert!(SOURCE_LOST_MAX.as_secs() < UNPOLLED_MAX.as_secs());
+const _: () = assert!(SOURCE_LOST_TIMEOUT.as_secs() < UNPOLLED_TIMEOUT.as_secs());
 
 /// The node to be seeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,7 +211,7 @@ impl SnapshotHandle {
     pub async fn abandon_preseed(&self, target: &PreseedTarget) -> Result<(), PeerCallError> {
         let raft = &self.context.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
-        connection.snapshot_abandon(POLL_MAX).await
+        connection.snapshot_abandon(POLL_TIMEOUT).await
     }
 
     /// Returns the last entry of the target's existing state, if this node's log continues it. Such
@@ -220,7 +220,7 @@ impl SnapshotHandle {
         let raft = &self.context.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
         // If the target does not respond now, the source retries.
-        let held = connection.snapshot_status(POLL_MAX).await.ok()?.held?;
+        let held = connection.snapshot_status(POLL_TIMEOUT).await.ok()?.held?;
         raft.leading_vote()?;
         match raft.continues(held).await {
             Ok(()) => Some(held),
@@ -237,14 +237,14 @@ impl SnapshotHandle {
         let purged = raft.purged_index();
         let connection = raft.connection(target.node_id, &target.peer_addr);
         // If the target does not respond now, the source retries.
-        let parts = connection.snapshot_status(POLL_MAX).await.map_or(vec![], |it| it.parts);
+        let parts = connection.snapshot_status(POLL_TIMEOUT).await.map_or(vec![], |it| it.parts);
         let mut others = Vec::new();
         for follower in raft.live_followers() {
             if purged.is_some_and(|purged| follower.matched_index < purged) {
                 continue;
             }
             let lane = raft.connection(follower.node_id, &follower.peer_addr);
-            if let Ok(status) = lane.snapshot_status(POLL_MAX).await {
+            if let Ok(status) = lane.snapshot_status(POLL_TIMEOUT).await {
                 let peer_addr = Some(follower.peer_addr);
                 let files = status.files;
                 others.push(Candidate { node_id: follower.node_id, peer_addr, files });
@@ -272,7 +272,7 @@ impl SnapshotHandle {
             match self.poll_source(source, &target, join_id).await? {
                 Ok(report) => {
                     responded_at = Instant::now();
-                    let over = is_over(&report).then(|| report.phase.clone());
+                    let over = is_finished(&report).then(|| report.phase.clone());
                     preseed.advance(source.node_id, report);
                     match over {
                         Some(SeedPhase::Done(log_id)) => return Ok(log_id),
@@ -280,7 +280,7 @@ impl SnapshotHandle {
                         _ => {}
                     }
                 }
-                Err(error) if responded_at.elapsed() > SOURCE_LOST_MAX => {
+                Err(error) if responded_at.elapsed() > SOURCE_LOST_TIMEOUT => {
                     return Err(failed(SeedFailure::Source { reason: error.to_string() }));
                 }
                 Err(error) => {
@@ -311,7 +311,7 @@ impl SnapshotHandle {
             None => self.seed(request).await.map_err(|refusal: PeerRefusal| refusal.into()),
             Some(peer_addr) => {
                 let lane = raft.connection(source.node_id, peer_addr);
-                lane.seed(request, POLL_MAX).await
+                lane.seed(request, POLL_TIMEOUT).await
             }
         })
     }

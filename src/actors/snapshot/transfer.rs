@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::sources::is_newer_than;
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::{INSTALL_MAX, OpenSnapshot, PIECE_MAX, SendError};
+use crate::actors::transfer::{INSTALL_TIMEOUT, OpenSnapshot, PIECE_TIMEOUT, SendError};
 use crate::actors::trust::Duty;
 
 use crate::rpc::peer::{
@@ -35,11 +35,11 @@ use crate::types::{LogId, NodeId, Vote};
 /// The maximum number of concurrent seedings. They share the rate limit.
 const SEEDINGS_MAX: usize = 16;
 /// A seeding is abandoned if it is not polled for this long.
-pub(super) const UNPOLLED_MAX: Duration = Duration::from_secs(15);
+pub(super) const UNPOLLED_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The timeout of a status request to the target.
-const STATUS_MAX: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of snapshots for one seeding. Another is needed whenever the log is purged
 /// past the current one.
 const EXPORTS_MAX: u32 = 4;
@@ -75,7 +75,7 @@ impl Seedings {
         if let Some(seeding) = running.get(&name) {
             let report = seeding.report.borrow().clone();
             seeding.request.send_replace((request, Instant::now()));
-            if is_over(&report) {
+            if is_finished(&report) {
                 running.remove(&name);
             }
             return Ok(report);
@@ -104,11 +104,11 @@ impl Seedings {
 impl Seeding {
     /// Returns whether the leader has stopped polling for the report.
     fn is_abandoned(&self) -> bool {
-        self.request.borrow().1.elapsed() > UNPOLLED_MAX * 4
+        self.request.borrow().1.elapsed() > UNPOLLED_TIMEOUT * 4
     }
 }
 
-pub(super) fn is_over(report: &SeedReport) -> bool {
+pub(super) fn is_finished(report: &SeedReport) -> bool {
     matches!(report.phase, SeedPhase::Done(_) | SeedPhase::Failed(_))
 }
 
@@ -180,7 +180,7 @@ impl SeedingTask {
     async fn attempt(&mut self) -> Result<LogId, AttemptError> {
         let request = self.request();
         let target = self.raft.connection(request.node_id, &request.peer_addr);
-        let status = target.snapshot_status(STATUS_MAX).await.map_err(attempt_error)?;
+        let status = target.snapshot_status(STATUS_TIMEOUT).await.map_err(attempt_error)?;
         if let Some(held) = self.usable(&status, request.purged_index).await {
             return Ok(held);
         }
@@ -213,7 +213,7 @@ impl SeedingTask {
             return Err(error);
         }
         // Query the target again, because the leader may have purged more entries in the meantime.
-        let status = target.snapshot_status(STATUS_MAX).await.map_err(attempt_error)?;
+        let status = target.snapshot_status(STATUS_TIMEOUT).await.map_err(attempt_error)?;
         let purged = self.request().purged_index;
         self.usable(&status, purged).await.ok_or_else(|| {
             AttemptError::Transient(
@@ -232,7 +232,7 @@ impl SeedingTask {
         self.raft.outbox().send(target, source, vote, &sent).await?;
         self.report.send_modify(|report| report.phase = SeedPhase::Installing);
         loop {
-            let installed = target.snapshot_install(source.name().digest, INSTALL_MAX).await;
+            let installed = target.snapshot_install(source.name().digest, INSTALL_TIMEOUT).await;
             match installed {
                 Ok(_vote) => return Ok(()),
                 // The request was repeated after a lost connection, and the target is still
@@ -288,7 +288,7 @@ impl SeedingTask {
 /// Waits until the leader has not polled for too long.
 async fn until_unpolled(requests: watch::Receiver<(SeedRequest, Instant)>) {
     loop {
-        let gives_up = requests.borrow().1 + UNPOLLED_MAX;
+        let gives_up = requests.borrow().1 + UNPOLLED_TIMEOUT;
         if gives_up <= Instant::now() {
             return;
         }
@@ -332,4 +332,4 @@ fn attempt_error(error: PeerCallError) -> AttemptError {
     }
 }
 
-const _: () = assert!(PIECE_MAX.as_secs() >= STATUS_MAX.as_secs());
+const _: () = assert!(PIECE_TIMEOUT.as_secs() >= STATUS_TIMEOUT.as_secs());

@@ -33,7 +33,7 @@ use crate::clock;
 use crate::runtime::TaskTree;
 
 /// The timeout for stopping each child, and then consensus.
-const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The messages of the supervisor. Only [`HandOver`](Self::HandOver) has a reply.
 pub enum SupervisorMessage {
@@ -217,14 +217,14 @@ impl Actor for NodeSupervisor {
             let id = state.running(child.name).map(|running| running.actor.get_id());
             if let Some(Running { actor, task, .. }) = id.and_then(|id| state.running.remove(&id)) {
                 actor.stop(None);
-                if timeout(STOP_MAX, task).await.is_err() {
+                if timeout(STOP_TIMEOUT, task).await.is_err() {
                     tracing::warn!(actor = child.name, "did not stop in time");
                     actor.kill();
                 }
             }
             drop(state.node.args.tasks.of(child.name).stop());
         }
-        if timeout(STOP_MAX, state.node.args.consensus.stop()).await.is_err() {
+        if timeout(STOP_TIMEOUT, state.node.args.consensus.stop()).await.is_err() {
             tracing::warn!("consensus did not stop in time");
         }
         Ok(())

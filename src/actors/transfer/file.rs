@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::outbox::{PIECE_MAX, SendError};
+use super::outbox::{PIECE_TIMEOUT, SendError};
 use super::rate_limiter::RateLimiter;
 use crate::rpc::peer::{PeerConnection, SnapshotChunk, SnapshotOffer};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
@@ -30,14 +30,14 @@ pub(super) async fn send(
         size_bytes,
         digest,
     };
-    let mut offset_bytes = target.snapshot_offer(offer, PIECE_MAX).await?.offset_bytes;
+    let mut offset_bytes = target.snapshot_offer(offer, PIECE_TIMEOUT).await?.offset_bytes;
     sent(offset_bytes);
     while offset_bytes < size_bytes {
         let bytes = read_piece(file, offset_bytes).await?;
         rate_limiter.admit(bytes.len()).await;
         let chunk =
             SnapshotChunk { digest, offset_bytes, checksum: crc32fast::hash(&bytes), bytes };
-        offset_bytes = target.snapshot_chunk(chunk, PIECE_MAX).await?.offset_bytes;
+        offset_bytes = target.snapshot_chunk(chunk, PIECE_TIMEOUT).await?.offset_bytes;
         sent(offset_bytes);
     }
     Ok(())

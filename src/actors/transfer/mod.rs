@@ -6,5 +6,5 @@ mod outbox;
 mod rate_limiter;
 
 pub(super) use file::read_piece;
-pub(super) use outbox::{INSTALL_MAX, OpenSnapshot, Outbox, PIECE_MAX, SendError};
+pub(super) use outbox::{INSTALL_TIMEOUT, OpenSnapshot, Outbox, PIECE_TIMEOUT, SendError};
 pub use rate_limiter::RateLimiter;

@@ -21,11 +21,11 @@ use crate::types::snapshot_stream::{StreamCursor, StreamPiece};
 use crate::types::{NodeId, Vote};
 
 /// A receiver that takes longer for one piece has stalled.
-pub const PIECE_MAX: Duration = Duration::from_secs(15);
+pub const PIECE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for verifying and installing a whole snapshot.
-pub const INSTALL_MAX: Duration = Duration::from_secs(900);
+pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(900);
 /// A snapshot is closed after being idle for this long.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An open snapshot.
 #[derive(Clone)]
@@ -107,7 +107,7 @@ impl Outbox {
         target: &PeerConnection,
         least: u64,
     ) -> Result<OpenSnapshot, SendError> {
-        let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_MAX).await?);
+        let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_TIMEOUT).await?);
         crash_point("seeding.before_export");
         if has_streams && let Some(export) = self.open_stream(node, least).await? {
             return Ok(OpenSnapshot::Stream(export));
@@ -179,13 +179,14 @@ impl Outbox {
             if export.ends_at(&from) { None } else { Some(self.piece(node, export, from).await) }
         };
         let from = target
-            .stream_offer(StreamOffer { vote, head: export.head().clone() }, PIECE_MAX)
+            .stream_offer(StreamOffer { vote, head: export.head().clone() }, PIECE_TIMEOUT)
             .await?;
         sent(export.bytes_before(&from));
         let mut ahead = read(from).await;
         while let Some(piece) = ahead.transpose()? {
             let (bytes, next) = (export.bytes_before(&piece.next), read(piece.next.clone()));
-            let taken = async { target.stream_piece(piece, PIECE_MAX).await.map(|()| sent(bytes)) };
+            let taken =
+                async { target.stream_piece(piece, PIECE_TIMEOUT).await.map(|()| sent(bytes)) };
             (_, ahead) = tokio::try_join!(taken, async { Ok(next.await) })?;
         }
         Ok(())
@@ -211,7 +212,7 @@ impl Outbox {
 
     /// Closes the snapshots that are idle.
     pub fn sweep(&self) {
-        self.open.lock().retain(|_, entry| entry.used.elapsed() < IDLE_MAX);
+        self.open.lock().retain(|_, entry| entry.used.elapsed() < IDLE_TIMEOUT);
     }
 
     fn keep(&self, node: NodeId, source: Option<OpenSnapshot>) {

@@ -6,7 +6,7 @@
 //! writes nothing.
 //!
 //! # Invariants
-//! - A failover that takes less than [`CONFIRM_MAX`] is not a fault.
+//! - A failover that takes less than [`CONFIRM_TIMEOUT`] is not a fault.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
 //! - [`StreamFault::Stopping`] is final.
 
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// The timeout of a barrier. Together with [`PAUSE`], it leaves clients 2 s out of 5 s to switch to
 /// another node.
-const CONFIRM_MAX: Duration = Duration::from_millis(2_500);
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The pause after a barrier that failed before its deadline.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -72,7 +72,7 @@ async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
         let progress = raft.progress();
         progress.leader_id.map(|leader_id| (leader_id, progress.term))
     };
-    let (before, deadline) = (leadership(), Instant::now() + CONFIRM_MAX);
+    let (before, deadline) = (leadership(), Instant::now() + CONFIRM_TIMEOUT);
     while Instant::now() < deadline {
         if raft.read_barrier(deadline).await.is_ok() {
             return None;
@@ -81,6 +81,6 @@ async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
     }
     // A newly elected leader, or one that has just gone silent, is no evidence of a quorum.
     let was_led = before.is_some() && before == leadership();
-    let is_heard = raft.without_leader() < CONFIRM_MAX / 2;
+    let is_heard = raft.without_leader() < CONFIRM_TIMEOUT / 2;
     Some(if was_led && is_heard { StreamFault::Behind } else { StreamFault::NoQuorum })
 }

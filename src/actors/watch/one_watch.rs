@@ -45,7 +45,7 @@ pub(crate) struct Watch {
 pub(super) enum Position {
     /// The watch is in sync: it has delivered everything that the hub has dispatched, except for
     /// these revisions.
-    Touched(VecDeque<u64>),
+    InSync(VecDeque<u64>),
     /// The watch is behind: it must read the history, starting with this change.
     Behind(Revision),
 }
@@ -106,7 +106,7 @@ impl Watch {
     /// the hub has yet to dispatch.
     pub(super) fn new(create: CreateWatch, ready: Arc<ReadyWatches>) -> Arc<Self> {
         let CreateWatch { id, range, start_revision, prev_kv, skip_puts, skip_deletes } = create;
-        let position = Position::Touched(VecDeque::new());
+        let position = Position::InSync(VecDeque::new());
         let progress = Mutex::new(Progress { position, start: start_revision, is_queued: false });
         let slot = AtomicUsize::new(0);
         Arc::new(Self {
@@ -132,7 +132,7 @@ impl Watch {
         if revision < progress.start {
             return;
         }
-        if let Position::Touched(touched) = &mut progress.position {
+        if let Position::InSync(touched) = &mut progress.position {
             if touched.back() == Some(&revision) {
                 return;
             }
@@ -150,7 +150,7 @@ impl Watch {
         let mut progress = self.progress();
         let from = match &progress.position {
             Position::Behind(earlier) => from.min(*earlier),
-            Position::Touched(touched) => {
+            Position::InSync(touched) => {
                 touched.front().map_or(from, |first| from.min(Revision::new(*first, 0)))
             }
         };
@@ -180,7 +180,7 @@ impl Watch {
     pub(crate) fn behind(&self) -> Option<Revision> {
         match &self.progress().position {
             Position::Behind(from) => Some(*from),
-            Position::Touched(_) => None,
+            Position::InSync(_) => None,
         }
     }
 
@@ -188,7 +188,7 @@ impl Watch {
     pub(super) fn next_revision(&self) -> Option<u64> {
         match &self.progress().position {
             Position::Behind(from) => Some(from.main),
-            Position::Touched(touched) => touched.front().copied(),
+            Position::InSync(touched) => touched.front().copied(),
         }
     }
 
@@ -200,14 +200,14 @@ impl Watch {
     /// Marks the watch as in sync. The caller holds the hub's lock, so nothing new is dispatched
     /// meanwhile.
     pub(super) fn catch_up(&self) {
-        self.progress().position = Position::Touched(VecDeque::new());
+        self.progress().position = Position::InSync(VecDeque::new());
     }
 
     /// Removes and returns the next revision that touched the watch. Returns `None` if there is
     /// none, or if the watch is behind.
     pub(crate) fn next_touched(&self) -> Option<u64> {
         match &mut self.progress().position {
-            Position::Touched(touched) => touched.pop_front(),
+            Position::InSync(touched) => touched.pop_front(),
             Position::Behind(_) => None,
         }
     }

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use self::arguments::KeyCreateArguments;
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::auth::{Credentials, SecretKey};
 use crate::client::{Access, ChangeAccess};
@@ -29,7 +29,7 @@ struct ChangeJson {
 
 /// Runs a `user` subcommand.
 pub(super) async fn user(
-    global: &Global,
+    global: &GlobalOptions,
     command: UserCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -77,7 +77,7 @@ pub(super) async fn user(
 
 /// Runs a `role` subcommand.
 pub(super) async fn role(
-    global: &Global,
+    global: &GlobalOptions,
     command: RoleCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -116,7 +116,7 @@ pub(super) async fn role(
 
 /// Runs a `key` subcommand.
 pub(super) async fn key(
-    global: &Global,
+    global: &GlobalOptions,
     command: KeyCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -153,7 +153,10 @@ pub(super) async fn key(
 }
 
 /// Prints the authenticated user and its permissions.
-pub(super) async fn whoami(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
+pub(super) async fn whoami(
+    global: &GlobalOptions,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
     let access = connect(global).await?;
     let who = access.who_am_i().await?;
     let mut roles = Vec::new();
@@ -165,12 +168,12 @@ pub(super) async fn whoami(global: &Global, terminal: &mut Terminal) -> Result<(
     Ok(terminal.flush()?)
 }
 
-async fn connect(global: &Global) -> Result<Access, CommandError> {
+async fn connect(global: &GlobalOptions) -> Result<Access, CommandError> {
     Ok(global.one_shot_client()?.connect().await?.access())
 }
 
 async fn change(
-    global: &Global,
+    global: &GlobalOptions,
     call: ChangeAccess,
     confirmation: &str,
     terminal: &mut Terminal,
@@ -186,7 +189,7 @@ async fn change(
 
 /// Creates an access key. With `rotate`, the user must already have one, which stays valid.
 async fn create(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: KeyCreateArguments,
     rotate: bool,
     terminal: &mut Terminal,

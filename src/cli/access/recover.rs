@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{credentials_of, reject_existing_file, show};
 use crate::auth::{ClusterKey, Credentials};
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Terminal;
 use crate::client::{Access, Error, Failure};
 use crate::rpc::transport::Refusal;
@@ -14,7 +14,7 @@ use crate::types::access::ROOT;
 
 /// Requests the access key from the cluster and writes it to `out`.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     cluster_key: &Path,
     out: &Path,
     terminal: &mut Terminal,
@@ -64,7 +64,7 @@ fn blame_key_file(error: CommandError, file: &Path) -> CommandError {
 }
 
 /// Connects with the cluster key. During a rotation the node may use the file's second secret.
-async fn connect_as_node(global: &Global, key: ClusterKey) -> Result<Access, CommandError> {
+async fn connect_as_node(global: &GlobalOptions, key: ClusterKey) -> Result<Access, CommandError> {
     match (connect(global, &key.node_credentials()).await, key.second.clone()) {
         (Err(_), Some(second)) if global.rejections.last().is_some() => {
             let key = ClusterKey { peer_secret: second.peer_secret, ..key };
@@ -75,7 +75,10 @@ async fn connect_as_node(global: &Global, key: ClusterKey) -> Result<Access, Com
 }
 
 /// Connects without loading the usual credentials, because those may be the ones that were lost.
-async fn connect(global: &Global, credentials: &Credentials) -> Result<Access, CommandError> {
-    let global = Global { credentials: Some("none".into()), ..global.clone() };
+async fn connect(
+    global: &GlobalOptions,
+    credentials: &Credentials,
+) -> Result<Access, CommandError> {
+    let global = GlobalOptions { credentials: Some("none".into()), ..global.clone() };
     Ok(global.one_shot_client()?.credentials(credentials).connect().await?.access())
 }

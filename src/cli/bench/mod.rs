@@ -9,7 +9,7 @@ mod text;
 pub(super) use generator::plan::BenchArguments;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use generator::plan::Plan;
 use generator::report::to_json;
@@ -18,7 +18,7 @@ use native::Native;
 use text::print;
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: BenchArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -13,7 +13,7 @@ use super::generator::plan::{self, Plan};
 use super::generator::replay::Replay;
 use super::generator::watches::Observer;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Progress;
 use crate::client::{Client, Condition, Error, Failure, Step, Txn, Watch};
 use crate::types::{KeyRange, LeaseId, limits};
@@ -36,7 +36,7 @@ pub(super) struct Native {
 
 impl Native {
     /// Opens the connections, finds the leader, and sends one request over each connection.
-    pub(super) async fn connect(global: &Global, plan: &Plan) -> Result<Self, CommandError> {
+    pub(super) async fn connect(global: &GlobalOptions, plan: &Plan) -> Result<Self, CommandError> {
         let client = global.client()?.connections_per_endpoint(plan.connections).connect().await?;
         // If no endpoint is the leader, the requests go through a follower.
         client.find_leader().await;

@@ -20,7 +20,7 @@ use self::cluster::examine;
 use self::finding::{Finding, Level};
 use self::survey::{Survey, survey};
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
@@ -36,7 +36,7 @@ pub(super) struct DoctorArguments {
 
 /// Checks the cluster, and with `--data-dir` also this machine.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: DoctorArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -86,7 +86,7 @@ pub(super) async fn run(
 }
 
 /// Reports an unfinished import. Only an administrator may read its status.
-async fn unfinished_import(global: &Global, survey: &Survey) -> Option<Finding> {
+async fn unfinished_import(global: &GlobalOptions, survey: &Survey) -> Option<Finding> {
     let serves =
         |it: &NodeStatus| it.leader_id.is_some() && !survey.unserved.contains_key(&it.node_id);
     let (address, node) = survey
@@ -102,7 +102,7 @@ async fn unfinished_import(global: &Global, survey: &Survey) -> Option<Finding> 
 }
 
 fn show(
-    global: &Global,
+    global: &GlobalOptions,
     findings: &[Finding],
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

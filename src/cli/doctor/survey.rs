@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::client::{Client, Cluster, Error, Failure};
 use crate::clock;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
@@ -19,7 +19,7 @@ use crate::types::{
 /// The maximum number of times that the member list is fetched in search of a newer one.
 const ROUNDS_MAX: usize = 3;
 /// The timeout for a call through a member to the leader and its quorum.
-const LEADER_CALL_MAX: Duration = Duration::from_secs(5);
+const LEADER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a member may take to catch up, and how often it is polled.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
@@ -88,7 +88,7 @@ impl Survey {
 }
 
 /// Surveys the cluster. Fails only if no endpoint responds.
-pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
+pub(super) async fn survey(global: &GlobalOptions) -> Result<Survey, CommandError> {
     let mut survey = find_members(global).await.map_err(|it| it.explained(&global.rejections))?;
     let (health, unreached, lagging, calls, actors, keys) = tokio::join!(
         health(global, &survey),
@@ -112,7 +112,7 @@ pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
 
 /// Returns a survey with only the members and their statuses. The statuses are requested
 /// concurrently, so that they are comparable.
-async fn find_members(global: &Global) -> Result<Survey, CommandError> {
+async fn find_members(global: &GlobalOptions) -> Result<Survey, CommandError> {
     let mut each = statuses(global, global.endpoints.iter().filter(|it| !it.is_empty())).await?;
     let ids: Vec<_> = responding(&each).map(|(_, status)| status.cluster_id).collect();
     let count = |id: &&ClusterId| ids.iter().filter(|other| other == id).count();
@@ -162,7 +162,7 @@ async fn find_members(global: &Global) -> Result<Survey, CommandError> {
 
 /// Each address gets its own client, because a client refuses the nodes of a second cluster.
 async fn statuses(
-    global: &Global,
+    global: &GlobalOptions,
     addresses: impl IntoIterator<Item = &String>,
 ) -> Result<Vec<EndpointStatus>, CommandError> {
     let clusters = addresses.into_iter().map(|address| Ok(client(global, address)?.cluster()));
@@ -170,7 +170,7 @@ async fn statuses(
     Ok(join_all(clusters.iter().map(Cluster::status_of_each)).await.into_iter().flatten().collect())
 }
 
-pub(super) fn client(global: &Global, address: &str) -> Result<Client, CommandError> {
+pub(super) fn client(global: &GlobalOptions, address: &str) -> Result<Client, CommandError> {
     Ok(global.at(vec![address.to_owned()]).one_shot_client()?.build()?)
 }
 
@@ -180,20 +180,20 @@ pub(super) fn responding(each: &[EndpointStatus]) -> impl Iterator<Item = (&Stri
 
 /// Sends a call that needs the leader and a quorum through each member.
 async fn call_leader(
-    global: &Global,
+    global: &GlobalOptions,
     survey: &Survey,
 ) -> Vec<(NodeId, Result<Vec<JoinStatus>, Error>)> {
     let members = survey.member_statuses().filter(|(_, status)| status.leader_id.is_some());
     let calls = members.map(async |(address, status)| {
         let joins = client(global, address).ok()?.cluster().joins();
-        Some((status.node_id, joins.timeout(global.timeout.min(LEADER_CALL_MAX)).await))
+        Some((status.node_id, joins.timeout(global.timeout.min(LEADER_CALL_TIMEOUT)).await))
     });
     join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Finds the members that do not catch up in time. The number of missing entries does not show
 /// this, because a few large ones may require a snapshot.
-async fn lagging(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
+async fn lagging(global: &GlobalOptions, survey: &Survey) -> BTreeSet<NodeId> {
     let newest =
         survey.member_statuses().map(|(_, status)| status.applied_index).max().unwrap_or(0);
     let behind = survey.member_statuses().filter(|(_, status)| status.applied_index < newest);
@@ -212,14 +212,14 @@ async fn lagging(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
     join_all(waits).await.into_iter().flatten().collect()
 }
 
-async fn unreached(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
+async fn unreached(global: &GlobalOptions, survey: &Survey) -> BTreeSet<NodeId> {
     let leader = survey.leader().and_then(|(address, _)| client(global, address).ok());
     let Some(leader) = leader else { return BTreeSet::new() };
     let members = leader.cluster().member_health().await.unwrap_or_default();
     members.into_iter().filter(|it| !it.is_reachable).map(|it| it.member.id).collect()
 }
 
-async fn health(global: &Global, survey: &Survey) -> Result<Vec<MemberHealth>, Error> {
+async fn health(global: &GlobalOptions, survey: &Survey) -> Result<Vec<MemberHealth>, Error> {
     let addresses = survey.member_statuses().map(|(address, _)| address.clone()).collect();
     match global.at(addresses).one_shot_client().ok().and_then(|it| it.build().ok()) {
         Some(client) => client.cluster().member_health().await,
@@ -227,7 +227,7 @@ async fn health(global: &Global, survey: &Survey) -> Result<Vec<MemberHealth>, E
     }
 }
 
-async fn actors(global: &Global, survey: &Survey) -> Vec<(String, Vec<ActorHealth>)> {
+async fn actors(global: &GlobalOptions, survey: &Survey) -> Vec<(String, Vec<ActorHealth>)> {
     // Release 0.2 closes the connection when it receives an unknown call.
     let current = survey.member_statuses().filter(|(_, it)| it.reads_format > COMMAND_FORMAT_FIRST);
     let requests = current.map(async |(address, status)| {
@@ -238,7 +238,7 @@ async fn actors(global: &Global, survey: &Survey) -> Vec<(String, Vec<ActorHealt
 }
 
 /// Lists the access keys, which requires the permission to manage users.
-async fn keys(global: &Global, survey: &Survey) -> Vec<KeyRecord> {
+async fn keys(global: &GlobalOptions, survey: &Survey) -> Vec<KeyRecord> {
     let node = survey.leader().or(survey.member_statuses().next());
     match node.and_then(|(address, _)| client(global, address).ok()) {
         Some(client) => client.access().keys().await.unwrap_or_default(),

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use super::finding::Finding;
 use super::survey::{Survey, client};
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::client::{Error, Failure};
 use crate::types::NodeRole;
 use crate::types::archive::ArchiveStatus;
@@ -16,7 +16,7 @@ use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
 
-pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
+pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Finding> {
     let current = survey.member_statuses().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
     let checks = current.map(async |(address, status)| {
         let (client, name) = (client(global, address).ok()?, &status.name);

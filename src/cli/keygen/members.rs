@@ -7,7 +7,7 @@
 
 use crate::auth::cluster_key::RotationStep;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::client::{DEFAULT_ENDPOINT, Error, Failure};
 use crate::types::member_health::{KeyIds, MemberHealth};
 
@@ -24,7 +24,7 @@ enum Verdict {
 
 /// Checks whether the members allow `step` on a key file with `ids`. Returns a warning, if any.
 pub(super) fn check(
-    global: &Global,
+    global: &GlobalOptions,
     ids: &KeyIds,
     step: RotationStep,
 ) -> Result<Option<String>, CommandError> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::{CLUSTER_KEY_FILE, RotationStep, is_cluster_name};
@@ -44,7 +44,7 @@ enum KeygenCommand {
 
 /// Generates or rotates the keys.
 pub(super) fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: &KeygenArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -81,7 +81,7 @@ fn generate(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(
 
 /// Performs the next step of the rotation, and prints what to do before the following one.
 fn rotate(
-    global: &Global,
+    global: &GlobalOptions,
     file: &Path,
     force: bool,
     terminal: &mut Terminal,

@@ -69,7 +69,7 @@ impl Guard {
 }
 
 /// Runs the guard, if this process was started as one.
-pub(in crate::cli) fn run_if_called(
+pub(in crate::cli) fn run_if_guard_process(
     mut arguments: impl Iterator<Item = OsString>,
 ) -> Option<Result<(), CommandError>> {
     arguments.next().filter(|name| name == NAME)?;

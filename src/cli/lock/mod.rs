@@ -20,7 +20,7 @@ use serde_json::json;
 use super::bytes::{from_argument, to_argument};
 use super::child;
 use super::failure::CommandError;
-use super::global::{Global, duration};
+use super::global::{GlobalOptions, duration};
 use super::signals::{Signals, terminate_by};
 use super::terminal::Terminal;
 use crate::client::{Failure, Leader, Lock, TakeLock};
@@ -69,7 +69,7 @@ struct HoldArguments {
 }
 
 pub(super) async fn lock(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: LockArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -92,7 +92,7 @@ pub(super) async fn lock(
 }
 
 pub(super) async fn elect(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: ElectArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -113,7 +113,7 @@ pub(super) async fn elect(
 }
 
 fn print_leader(
-    global: &Global,
+    global: &GlobalOptions,
     terminal: &mut Terminal,
     leader: &Leader,
 ) -> Result<(), CommandError> {

@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use self::source::{Pages, RangeAtRevision, SourceArguments};
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::grants;
 use super::keys::{KeyArguments, one_prefix};
 use super::shell::quoted_bytes;
@@ -221,7 +221,7 @@ impl<'a> Changes<'a> {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: RollbackArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -264,7 +264,7 @@ pub(super) async fn run(
 }
 
 /// Returns a message that ends with the command that rolls `range` back to `revision`.
-pub(super) fn undo_advice(global: &Global, range: &KeyRange, revision: u64) -> String {
+pub(super) fn undo_advice(global: &GlobalOptions, range: &KeyRange, revision: u64) -> String {
     let key = quoted_bytes(&range.key);
     let (keys, flag) = if *range == KeyRange::all() {
         ("''".to_owned(), " --prefix")
@@ -287,7 +287,7 @@ pub(super) fn undo_advice(global: &Global, range: &KeyRange, revision: u64) -> S
 
 /// Prints the changes.
 async fn list(
-    global: &Global,
+    global: &GlobalOptions,
     mut changes: Changes<'_>,
     terminal: &mut Terminal,
 ) -> Result<Listed, CommandError> {

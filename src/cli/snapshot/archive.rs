@@ -6,10 +6,10 @@ use std::path::Path;
 use bytesize::ByteSize;
 use serde_json::json;
 
-use super::input::PointArguments;
+use super::input::RestorePointArguments;
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::config::ArchiveUrl;
 use crate::node::REVISION_STEP;
@@ -79,7 +79,7 @@ pub(in crate::cli) async fn recover(
 /// Returns a snapshot of a point in the archive, in an anonymous file.
 pub(super) async fn snapshot(
     url: &ArchiveUrl,
-    point: &PointArguments,
+    point: &RestorePointArguments,
     key: Option<&ClusterKey>,
     scratch: &Path,
     terminal: &Terminal,
@@ -141,7 +141,7 @@ pub(super) async fn verify(
 }
 
 pub(super) async fn list(
-    global: &Global,
+    global: &GlobalOptions,
     url: &ArchiveUrl,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -12,7 +12,7 @@ use super::input::KeyArgument;
 use crate::auth::SecretKey;
 use crate::bounded::Bounded;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::output::{Output, open_staged};
 use crate::cli::shell::quoted;
 use crate::cli::terminal::{Progress, Terminal};
@@ -72,7 +72,7 @@ fn read_password(path: &Path) -> Result<SecretKey, CommandError> {
 
 /// Writes a verified snapshot in etcd's format. The output appears when it is complete.
 pub(super) fn write(
-    global: &Global,
+    global: &GlobalOptions,
     snapshot: &SnapshotFile,
     options: &AccessOptions,
     output: &Output,
@@ -166,7 +166,7 @@ struct ConvertedJson<'a> {
 }
 
 fn print_summary(
-    global: &Global,
+    global: &GlobalOptions,
     report: &Report,
     path: &Path,
     terminal: &mut Terminal,

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::storage::SnapshotFile;
 
@@ -28,7 +28,7 @@ pub(super) fn verify_during<T>(
 
 /// Prints the metadata of a verified file. `path` is its current location.
 pub(super) fn print_summary(
-    global: &Global,
+    global: &GlobalOptions,
     file: &SnapshotFile,
     path: &Path,
     terminal: &mut Terminal,

@@ -33,7 +33,7 @@ impl KeyArgument {
 
 /// Which point of an archive is read. Without either option it is the last.
 #[derive(Clone, Debug, Default, Args)]
-pub(in crate::cli) struct PointArguments {
+pub(in crate::cli) struct RestorePointArguments {
     /// With an archive URL: the last point at or before this time, such as '2026-03-01 14:58' (local),
     /// '2026-03-01T13:58:30Z' or '10m ago' [default: the end]
     #[arg(long, value_name = "TIME", value_parser = crate::cli::point_in_time::parse)]
@@ -52,7 +52,7 @@ pub(super) fn url_of(source: &Path) -> Result<Option<ArchiveUrl>, CommandError> 
 /// Opens a file or a point of an archive, verifies it and checks `key` against it.
 pub(super) async fn open_at(
     source: &Path,
-    point: &PointArguments,
+    point: &RestorePointArguments,
     key: Option<&ClusterKey>,
     scratch: &Path,
     terminal: &Terminal,
@@ -77,7 +77,7 @@ pub(super) fn verify_during<T>(
 #[cfg_attr(not(feature = "archive"), expect(unused_variables, reason = "only archives warn"))]
 pub(super) async fn open_unverified(
     source: &Path,
-    point: &PointArguments,
+    point: &RestorePointArguments,
     key: Option<&ClusterKey>,
     scratch: &Path,
     terminal: &Terminal,

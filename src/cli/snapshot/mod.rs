@@ -23,7 +23,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::output::Output;
 use super::terminal::Terminal;
 use input::KeyArgument;
@@ -45,7 +45,7 @@ pub(super) enum SnapshotCommand {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        point: input::PointArguments,
+        point: input::RestorePointArguments,
         #[command(flatten)]
         access: convert::AccessArguments,
     },
@@ -60,7 +60,7 @@ pub(super) enum SnapshotCommand {
         /// The snapshot file, sealed backup or archive URL; - for standard input
         file: PathBuf,
         #[command(flatten)]
-        point: input::PointArguments,
+        point: input::RestorePointArguments,
 
         #[command(flatten)]
         key: KeyArgument,
@@ -127,7 +127,7 @@ enum Format {
 
 /// Runs a `snapshot` subcommand.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     command: SnapshotCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -169,7 +169,7 @@ pub(super) async fn run(
 /// Makes the cluster read-only and saves a snapshot. If the save fails, the previous mode is
 /// restored.
 async fn save_read_only(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: &SaveArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -185,7 +185,7 @@ async fn save_read_only(
 }
 
 async fn save(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: &SaveArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

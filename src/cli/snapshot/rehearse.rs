@@ -11,7 +11,7 @@ use super::input::{self, KeyArgument};
 use crate::auth::sealed_file::is_sealed;
 use crate::auth::{AmzDate, ClusterKey};
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Terminal;
 use crate::clock::wall;
 use crate::node::{new_member_from, save_from_data_dir};
@@ -26,7 +26,7 @@ const EXTENSIONS: [&str; 3] = ["snap", "sealed", "db"];
 /// Restores the snapshot at `path`, or the newest one in that directory. The restored data is
 /// removed afterwards.
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     path: &Path,
     key: &KeyArgument,
     terminal: &mut Terminal,

@@ -11,7 +11,7 @@ use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::peer_url::{self, DEFAULT_TOKEN};
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
@@ -82,7 +82,7 @@ pub(in crate::cli) struct RestoreArguments {
     #[command(flatten)]
     key: KeyArgument,
     #[command(flatten)]
-    point: input::PointArguments,
+    point: input::RestorePointArguments,
 }
 
 /// etcd lists a member once for each of its URLs. The first is used, as by `chainfire etcd`.
@@ -137,7 +137,7 @@ impl RestoreArguments {
 }
 
 pub(super) async fn restore(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: &RestoreArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -206,7 +206,7 @@ pub(super) async fn restore(
 }
 
 pub(super) fn detach(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: &DetachArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -253,7 +253,7 @@ struct RestoredJson<'a> {
 }
 
 fn print_summary(
-    global: &Global,
+    global: &GlobalOptions,
     restored: &Restored,
     data_dir: &Path,
     next: &str,

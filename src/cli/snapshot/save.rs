@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::file::{hex, print_summary, verified};
 use super::stream;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, SnapshotInfo, SnapshotOpened};
@@ -29,7 +29,7 @@ const CORRUPT_ATTEMPTS_MAX: u32 = 3;
 
 /// Returns the verified snapshot of a running cluster, under its temporary name.
 pub(super) async fn download(
-    global: &Global,
+    global: &GlobalOptions,
     output: &Output,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
@@ -70,7 +70,7 @@ pub(super) async fn download(
 /// Moves the verified file to its destination and prints its metadata. Nothing is printed for a
 /// stream, which may be standard output.
 pub(super) fn publish(
-    global: &Global,
+    global: &GlobalOptions,
     output: &Output,
     file: &SnapshotFile,
     terminal: &mut Terminal,

@@ -9,7 +9,7 @@ use super::file::verified;
 use super::save::publish;
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::output::{Output, open_staged};
 use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Terminal;
@@ -17,7 +17,7 @@ use crate::storage::SnapshotFile;
 
 /// Decrypts `sealed`. The output appears when it is complete and verified.
 pub(super) fn run(
-    global: &Global,
+    global: &GlobalOptions,
     sealed: &Path,
     output: &Output,
     cluster_key: &Path,

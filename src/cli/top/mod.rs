@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use view::{ClusterView, Poller};
 
 /// The interval between two polls.
@@ -27,7 +27,7 @@ enum Input {
 }
 
 /// Shows the cluster until the user quits.
-pub(super) async fn run(global: &Global) -> Result<(), CommandError> {
+pub(super) async fn run(global: &GlobalOptions) -> Result<(), CommandError> {
     if !io::stdout().is_terminal() {
         let reason = "top requires a terminal; use 'chainfire status' instead";
         return Err(CommandError::Usage(reason.to_owned()));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::client::Client;
 use crate::types::{Member, MemberRole, NodeStatus, RateSample};
 
@@ -60,14 +60,14 @@ impl ClusterView {
 
 /// Polls all members, and follows changes of their addresses.
 pub(super) struct Poller<'a> {
-    global: &'a Global,
+    global: &'a GlobalOptions,
     addresses: BTreeSet<String>,
     client: Client,
 }
 
 impl<'a> Poller<'a> {
     /// Connects to `--endpoints`, from which the other members are discovered.
-    pub(super) async fn connect(global: &'a Global) -> Result<Self, CommandError> {
+    pub(super) async fn connect(global: &'a GlobalOptions) -> Result<Self, CommandError> {
         let client = global.one_shot_client()?.connect().await?;
         Ok(Self { global, addresses: BTreeSet::new(), client })
     }

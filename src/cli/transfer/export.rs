@@ -10,7 +10,7 @@ use clap::Args;
 use super::line::{ExportedPair, check_size};
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::Pages;
@@ -35,7 +35,7 @@ pub(in crate::cli) struct ExportArguments {
 }
 
 pub(in crate::cli) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: ExportArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use super::document::Document;
 use super::line::{ImportedPair, LINE_BYTES_MAX, parse};
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, Error};
 use crate::types::limits::REQUEST_BYTES_MAX;
@@ -54,25 +54,25 @@ pub(in crate::cli) struct ImportArguments {
 }
 
 pub(in crate::cli) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: ImportArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     #[cfg(feature = "etcd")]
-    if arguments.etcd.are_given() {
+    if arguments.etcd.has_source() {
         return super::etcd::run(global, arguments.etcd, terminal).await;
     }
     let name = arguments.file.clone().filter(|path| path != "-");
     // Open the input first, so that a wrong path is reported without a connection to the cluster.
     let input = Input::open(arguments.file)?;
-    let named = |error| match (&name, error) {
+    let add_file_name = |error| match (&name, error) {
         (Some(path), error @ CommandError::Line { .. }) => {
             CommandError::InFile { path: PathBuf::from(path), source: Box::new(error) }
         }
         (_, error) => error,
     };
     let client = global.client()?.connect().await?;
-    let checked = input.check().await.map_err(named);
+    let checked = input.check().await.map_err(add_file_name);
     checked.map_err(|source| CommandError::Import { written: 0, source: Box::new(source) })?;
     let mut lines = input.pairs();
     let mut import = Import {
@@ -84,7 +84,7 @@ pub(in crate::cli) async fn run(
         flagged: 0,
         progress: Progress::start("keys imported", None),
     };
-    let outcome = import.run(&mut lines).await.map_err(named);
+    let outcome = import.run(&mut lines).await.map_err(add_file_name);
     let Import { written, leased, flagged, progress, .. } = import;
     progress.finish();
     outcome.map_err(|source| CommandError::Import { written, source: Box::new(source) })?;

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, IsTerminal, Stdin, Write, stderr, stdin};
 use clap::Args;
 
 use super::failure::CommandError;
-use super::global::Global;
+use super::global::GlobalOptions;
 use super::json::{TxnJson, print_pair};
 use super::terminal::Terminal;
 use crate::bounded::{Bounded, is_too_long};
@@ -44,7 +44,7 @@ pub(super) struct TxnArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: TxnArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {

@@ -152,7 +152,7 @@ impl Request for AskLease {
         match send_request(client, timeout, LeaseRequest::TimeToLive { id, keys }).await? {
             LeaseResponse::TimeToLive(mut status) => {
                 if let Some(status) = &mut status {
-                    status.keys.retain_mut(|key| client.scope.leave_key(key));
+                    status.keys.retain_mut(|key| client.scope.strip_key(key));
                 }
                 Ok(status)
             }

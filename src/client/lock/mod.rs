@@ -32,7 +32,7 @@ const TTL: Duration = Duration::from_secs(10);
 
 /// How long a waiter that gives up waits for its key to be deleted. After that, the deletion
 /// continues in the background.
-const LEAVE_MAX: Duration = Duration::from_secs(2);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The retry delay after a failure to watch or read the client's own key.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -166,7 +166,7 @@ impl TurnAtLock {
             Ok(QueueEntry { client, key, token }) => Ok(Lock { client, key, token, lease }),
             Err(error) => {
                 // A lease that cannot be revoked expires.
-                let _ = timeout(LEAVE_MAX, lease.release()).await;
+                let _ = timeout(LEAVE_TIMEOUT, lease.release()).await;
                 Err(error)
             }
         }

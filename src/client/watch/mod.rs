@@ -105,7 +105,7 @@ impl Watch {
                 let events = changes.events.iter_mut();
                 self.client
                     .scope
-                    .leave(events.flat_map(|it| it.prev_kv.iter_mut().chain([&mut it.kv])));
+                    .strip_pairs(events.flat_map(|it| it.prev_kv.iter_mut().chain([&mut it.kv])));
                 if wake_writer {
                     self.client.inner.watches.wake();
                 }
@@ -154,7 +154,7 @@ impl Request for WatchKeys {
     type Response = Watch;
 
     async fn send(mut self, client: &Client, timeout: Duration) -> Result<Watch, Error> {
-        client.scope.enter_range(&mut self.create.range);
+        client.scope.prefix_range(&mut self.create.range);
         let deadline = Instant::now() + timeout;
         let mut last_error = "no node accepted the watch before the timeout".to_owned();
         loop {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::read::Accounts;
 use crate::access::{Action, Grants};
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_MAX, ROLES_PER_USER_MAX, USERS_MAX};
 use crate::types::import::KeyChange;
 use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
@@ -44,7 +44,11 @@ pub(super) fn sizes(pair: &KeyChange) -> Result<(), String> {
 
 /// Checks a pair for an ordinary put by a user with these grants. `None` means that the grants are
 /// unknown.
-pub fn plain_pair(pair: &KeyChange, rules: Rules, grants: Option<&Grants>) -> Result<(), String> {
+pub fn plain_pair(
+    pair: &KeyChange,
+    rules: RequestRules,
+    grants: Option<&Grants>,
+) -> Result<(), String> {
     let KeyChange { key, value, .. } = pair.clone();
     let put = Operation::Put(PutRequest { key, value, ..PutRequest::default() });
     let grant = Operation::GrantLease(GrantLeaseRequest { id: pair.lease, ttl_seconds: 0 });
@@ -67,7 +71,7 @@ pub fn stored_bytes(key: &[u8], value: &[u8]) -> u32 {
 }
 
 /// Lists the leases that do not fit.
-pub fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
+pub fn leases(leases: &BTreeMap<LeaseId, i64>, rules: RequestRules) -> Vec<String> {
     let refused = leases.iter().filter_map(|(&id, &ttl_seconds)| {
         let grant = Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds });
         Some(format!("lease {id}: {}", rules.validate(&grant).err()?))
@@ -76,7 +80,7 @@ pub fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
 }
 
 /// Lists the users and roles that do not fit.
-pub fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
+pub fn accounts(accounts: &Accounts, rules: RequestRules) -> Vec<String> {
     let refusal =
         |operation| Some(rules.validate(&Operation::Access(operation)).err()?.to_string());
     let mut found = accounts.unreadable.clone();

@@ -22,7 +22,7 @@ use crate::runtime::blocking;
 /// The maximum number of concurrent conversions. Each takes a thread, and others wait.
 const CONVERSIONS_MAX: usize = 2;
 /// A conversion is aborted if its client reads nothing for this long.
-const UNREAD_MAX: Duration = Duration::from_secs(60);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the pieces that the conversion passes to the sender.
 const PIECE_BYTES: usize = 256 * 1_024;
 
@@ -73,7 +73,7 @@ impl PortableSnapshots {
                 self.snapshots.pace(piece.len()).await;
                 let unread =
                     |_| Failure::new(Code::Aborted, "the snapshot was not read for a minute");
-                if !timeout(UNREAD_MAX, send(piece, left_bytes)).await.map_err(unread)?? {
+                if !timeout(UNREAD_TIMEOUT, send(piece, left_bytes)).await.map_err(unread)?? {
                     break;
                 }
             }

@@ -20,7 +20,7 @@ pub(super) const BODY_BYTES_MAX: usize = REQUEST_BYTES_MAX.div_ceil(3) * 4 + OVE
 
 /// For how long the rest of a refused body is read and discarded, so that its sender gets to read
 /// the response.
-const DISCARD_MAX: Duration = Duration::from_millis(500);
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 const DISCARD_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
 
 /// Reads a body to its end, and grows the reservation `held` with it. When the body is refused, its
@@ -62,5 +62,5 @@ pub(super) async fn discard(body: Body) {
         }
     };
     // The response is sent whether or not this times out.
-    let _ = timeout(DISCARD_MAX, drain).await;
+    let _ = timeout(DISCARD_TIMEOUT, drain).await;
 }

@@ -120,7 +120,7 @@ impl Remote {
     /// authentication is off. Beyond that quota, it stays in the pool for unknown callers, and is
     /// served while that pool has capacity.
     fn admit(&self, caller: &Caller) {
-        let _ = self.slot.admit(&caller.holder());
+        let _ = self.slot.admit(&caller.quota_owner());
     }
 }
 
@@ -162,7 +162,9 @@ impl Gateway {
         ClusterJson {
             cluster_name: name.unwrap_or_default().to_owned(),
             authentication: name.is_some(),
-            authority: name.and(self.state.verifier.authority_behind(headers)).map(str::to_owned),
+            authority: name
+                .and(self.state.verifier.authority_if_forwarded(headers))
+                .map(str::to_owned),
         }
     }
 
@@ -219,8 +221,8 @@ impl GatewayState {
             unauthenticated: &self.unauthenticated,
             within: self.timeout,
         };
-        let opened = self.verifier.open(&head, &mut body, origin, &limits).await;
-        let request = match opened {
+        let verified = self.verifier.read_and_verify(&head, &mut body, origin, &limits).await;
+        let request = match verified {
             Ok(request) => request,
             Err(problem) => {
                 self.service.request_refused(&RefusedRequest {
@@ -291,6 +293,6 @@ impl GatewayState {
             Call::PutKey => keys::put(self, request, key).await,
             Call::DeleteKey => keys::delete(self, request, key).await,
         }?;
-        Ok(self.hold(response))
+        Ok(self.charge_to_budget(response))
     }
 }

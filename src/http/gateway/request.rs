@@ -52,7 +52,7 @@ impl Request {
         }
     }
 
-    pub(super) fn open(
+    pub(super) fn unauthenticated(
         method: String,
         target: Target,
         body: Bytes,

@@ -36,7 +36,7 @@ pub(super) struct GatewayState {
 
 impl GatewayState {
     /// Counts a response against the memory limit until the socket has accepted all of it.
-    pub(super) fn hold(&self, reply: ApiResponse) -> Response {
+    pub(super) fn charge_to_budget(&self, reply: ApiResponse) -> Response {
         let bytes = self.memory.hold(reply.body);
         let mut response = Response::new(Body::from(bytes));
         *response.status_mut() = reply.status;

@@ -60,7 +60,7 @@ impl Verifier {
     /// Returns the node's own `HOST:PORT`, which the client must sign for, if the request's `Host`
     /// is another address, as it is behind a forwarded port.
     #[cfg(feature = "console")]
-    pub(super) fn authority_behind(&self, headers: &HeaderMap) -> Option<&str> {
+    pub(super) fn authority_if_forwarded(&self, headers: &HeaderMap) -> Option<&str> {
         let host = forwarded::literal_host(headers)?;
         let is_ours = self.rules.authorities.iter().any(|own| own.eq_ignore_ascii_case(host));
         (!is_ours).then(|| self.authority())
@@ -80,7 +80,7 @@ impl Verifier {
 
     /// Reads a request and verifies its signature. When the request is refused, the rest of its
     /// body stays in `body`.
-    pub(super) async fn open(
+    pub(super) async fn read_and_verify(
         &self,
         head: &Parts,
         body: &mut Body,
@@ -93,7 +93,7 @@ impl Verifier {
             let target = self.check_unauthenticated_head(head, target)?;
             let preconditions = Preconditions::read(&head.headers)?;
             let (bytes, held) = read(body, authenticated, within).await?;
-            return Ok(Request::open(
+            return Ok(Request::unauthenticated(
                 head.method.to_string(),
                 target,
                 bytes,
@@ -105,7 +105,7 @@ impl Verifier {
         let checked = {
             let headers = header_lines(&head.headers);
             let request = RequestHead { method: head.method.as_str(), target, headers: &headers };
-            check_head(&keyring.in_force(), keyring.cache(), &self.rules, &request, now())?
+            check_head(&keyring.active_keys(), keyring.cache(), &self.rules, &request, now())?
         };
         let preconditions = Preconditions::read(&head.headers)?;
         // If the signature needs the hash of the received body, the request is unauthenticated

@@ -25,7 +25,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const ACCEPT_BATCH: u64 = 8;
 
 /// How long after the grace period a connection may take to close by itself.
-const CLOSING_MAX: Duration = Duration::from_millis(500);
+const CLOSING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The accept loop, and the state that all connection tasks of a listener share.
 pub(super) struct Acceptor<P> {
@@ -92,7 +92,7 @@ impl<P: Protocol> Acceptor<P> {
         let all_closed = async { while connections.join_next().await.is_some() {} };
         // Connections observe the end of the grace period themselves. This aborts those that do
         // not.
-        let is_graceful = timeout_at(stop.deadline() + CLOSING_MAX, all_closed).await.is_ok();
+        let is_graceful = timeout_at(stop.deadline() + CLOSING_TIMEOUT, all_closed).await.is_ok();
         connections.shutdown().await;
         is_graceful
     }
@@ -109,7 +109,7 @@ impl<P: Protocol> Acceptor<P> {
         connections.spawn(async move {
             tokio::select! {
                 () = acceptor.serve(socket, remote, slot.clone()) => {}
-                () = slot.closed() => acceptor.protocol.record_failure(remote, SetupError::Crowded),
+                () = slot.closed() => acceptor.protocol.record_failure(remote, SetupError::Evicted),
             }
         });
     }

@@ -40,7 +40,7 @@ pub struct PlainConnection {
 pub enum SetupError {
     /// The connection was still unauthenticated, and newer connections evicted it.
     #[error("it was evicted by newer connections before it authenticated")]
-    Crowded,
+    Evicted,
     /// The socket failed.
     #[error("the socket failed: {0}")]
     Socket(io::Error),

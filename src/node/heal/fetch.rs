@@ -20,7 +20,7 @@ use crate::storage::{DataDir, StorageError};
 use crate::types::snapshot_stream::StreamHead;
 
 /// The timeout of one request to a peer.
-const CALL_MAX: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval for polling a peer that is still writing a snapshot.
 const WRITING_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of such polls.
@@ -64,8 +64,8 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
     least: Option<u64>,
     is_confirmed: impl FnOnce(&SnapshotHeader) -> F,
 ) -> Result<Prepared, FetchError> {
-    if peer.has_streams(CALL_MAX).await?
-        && let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_MAX).await?
+    if peer.has_streams(CALL_TIMEOUT).await?
+        && let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_TIMEOUT).await?
     {
         discard(directory);
         if !is_confirmed(&loader.header(&head)?).await {
@@ -93,7 +93,7 @@ async fn stream(
     let (mut load, mut failures) = (loader.stream(head).await?, 0);
     while !load.is_complete() {
         let request = StreamRead { id: head.id, from: load.cursor().clone() };
-        match peer.stream_read(request, CALL_MAX).await {
+        match peer.stream_read(request, CALL_TIMEOUT).await {
             Ok(piece) => (load, failures) = (load.push(piece).await?, 0),
             Err(PeerCallError::Lost { .. } | PeerCallError::Unreachable { .. })
                 if failures < RETRIES_MAX =>
@@ -152,7 +152,7 @@ fn resumable_digest(incoming: &Path) -> Option<[u8; 32]> {
 async fn open(peer: &PeerConnection, resume: Option<[u8; 32]>) -> Result<SnapshotInfo, FetchError> {
     let mut request = SnapshotOpenRequest { resume, least_index: None };
     for _ in 0..WRITING_POLLS_MAX {
-        match peer.snapshot_open(request, CALL_MAX).await? {
+        match peer.snapshot_open(request, CALL_TIMEOUT).await? {
             SnapshotOpened::Ready(info) => return Ok(info),
             SnapshotOpened::Writing { least_index } => {
                 request.least_index = Some(least_index);
@@ -176,7 +176,7 @@ async fn receive(
     let mut corrupt_pieces = 0;
     while offset_bytes < info.size_bytes {
         let request = SnapshotReadRequest { digest: info.digest, offset_bytes };
-        let piece = peer.snapshot_read(request, CALL_MAX).await?;
+        let piece = peer.snapshot_read(request, CALL_TIMEOUT).await?;
         let fits = offset_bytes.saturating_add(piece.bytes.len() as u64) <= info.size_bytes;
         if piece.bytes.is_empty() || !fits || crc32fast::hash(&piece.bytes) != piece.checksum {
             corrupt_pieces += 1;

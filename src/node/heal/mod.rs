@@ -31,7 +31,7 @@ use super::listeners::bind_all;
 use super::observer::Observer;
 use super::tls::Certificates;
 use crate::actors::Trust;
-use crate::actors::raft::{ConsensusError, ask_hash, is_held};
+use crate::actors::raft::{ConsensusError, fetch_state_hash, is_supported_by};
 use crate::config::NodeConfig;
 use crate::entropy;
 use crate::http::{HttpServer, Readiness};
@@ -46,7 +46,7 @@ use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, Distrust, MembershipStatus, NodeId};
 
 /// The timeout of a membership check.
-const STATUS_MAX: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A repair in progress.
 struct Repair<'a> {
@@ -243,7 +243,7 @@ impl Repair<'_> {
         for (node, address) in &self.peers {
             let peer = self.connections.peer(*node, address, Lane::Control);
             let response =
-                peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_MAX).await;
+                peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_TIMEOUT).await;
             if let Ok(ClusterResponse::MembershipStatus(status)) = response {
                 return matches!(
                     status,
@@ -278,10 +278,10 @@ impl Repair<'_> {
     async fn is_confirmed(&self, header: SnapshotHeader) -> bool {
         let index = header.last_log_id.map_or(0, |last| last.index);
         let response = self.peers.iter().map(|(node, address)| async {
-            ask_hash(&self.connections.peer(*node, address, Lane::Control), index).await
+            fetch_state_hash(&self.connections.peer(*node, address, Lane::Control), index).await
         });
         let answered = futures_util::future::join_all(response).await;
-        is_held(header.hash, answered.into_iter().flatten())
+        is_supported_by(header.hash, answered.into_iter().flatten())
     }
 
     async fn install(&mut self, peer: usize) -> Outcome {

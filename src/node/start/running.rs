@@ -167,7 +167,7 @@ impl Running {
     async fn bootstrap(&self) -> Result<(), StartError> {
         let Prepared { config, initial_members, .. } = &self.prepared;
         let consensus = self.actors.handles.members.clone();
-        if consensus.is_founded().await? || comes_from_etcd(&config.data_dir) {
+        if consensus.is_initialized().await? || comes_from_etcd(&config.data_dir) {
             return Ok(());
         }
         let identity = self.storage.directory.identity();
@@ -177,7 +177,7 @@ impl Running {
         }
         let members = initial_members.members();
         if members.len() == 1 {
-            return Ok(consensus.found(members).await?);
+            return Ok(consensus.bootstrap(members).await?);
         }
         let (peers, Lifetime { tasks, exit }) = (self.connections.clone(), &self.prepared.lifetime);
         let (exit, discovery) = (exit.clone(), self.prepared.discovery.clone());

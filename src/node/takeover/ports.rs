@@ -20,7 +20,7 @@ use crate::rpc::peer::takeover::{REQUEST, ReportExchange};
 use crate::rpc::transport::open;
 
 /// How long a member may take to accept a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Port {
     pub(super) service: Service,
@@ -92,7 +92,7 @@ impl Port {
         for (address, has_tls) in upstreams {
             if has_tls == with_tls
                 && let Ok(Ok(stream)) =
-                    timeout(CONNECT_MAX, open(&address, None, None, CONNECT_MAX)).await
+                    timeout(CONNECT_TIMEOUT, open(&address, None, None, CONNECT_TIMEOUT)).await
             {
                 return Some(stream);
             }

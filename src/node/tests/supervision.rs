@@ -144,7 +144,7 @@ async fn an_untrusted_node_serves_nothing_and_reports_why() {
     assert_eq!(raft.status().untrusted, [Distrust::StateDiffers { index: 3 }]);
     counted(&node, "chainfire_untrusted{reason=\"state_differs\"} 1").await;
 
-    raft.trust().regain("state_differs");
+    raft.trust().clear_distrust("state_differs");
     put(&node, "after").await;
     counted(&node, "chainfire_untrusted{reason=\"state_differs\"} 0").await;
     drop((raft, peers));

@@ -22,7 +22,7 @@ use crate::rpc::transport::{ConnectError, HandshakeError, Refusal, open};
 pub(in crate::rpc) const REQUEST: [u8; 8] = *b"\x94CHFKEY\n";
 
 /// How long a member may take: five round trips of 600 ms, with connecting.
-const FETCH_MAX: Duration = Duration::from_millis(3_500);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// The key that this member hands out, and to whom.
 pub struct KeyOffer {
@@ -67,11 +67,11 @@ pub async fn fetch(
     tls: Option<&TlsClient>,
 ) -> Result<Option<ClusterKey>, ConnectError> {
     let fetched = async {
-        let mut stream = open(address, tls, None, FETCH_MAX).await?;
+        let mut stream = open(address, tls, None, FETCH_TIMEOUT).await?;
         let failed = |source| ConnectError::Handshake { address: address.to_owned(), source };
         request_key(&mut stream).await.map_err(failed)
     };
-    timeout(FETCH_MAX, fetched)
+    timeout(FETCH_TIMEOUT, fetched)
         .await
         .map_err(|_| ConnectError::Timeout { address: address.to_owned() })?
 }

@@ -24,7 +24,7 @@ use crate::types::takeover::Report;
 pub const REQUEST: [u8; 8] = *b"\x95CHFTKO\n";
 
 /// How long a member may take: five round trips of 600 ms, with connecting.
-const QUERY_MAX: Duration = Duration::from_millis(3_500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 /// One end of the exchange.
 #[derive(Clone)]
@@ -68,12 +68,12 @@ impl ReportExchange {
         let query = async {
             let tls = tls.filter(|_| self.needs_certificate || !is_plain);
             let mut stream =
-                open(address, tls, None, QUERY_MAX).await.map_err(|error| error.to_string())?;
+                open(address, tls, None, QUERY_TIMEOUT).await.map_err(|error| error.to_string())?;
             self.exchange(&mut stream)
                 .await
                 .map_err(|_| format!("{address} is stopping, or does not trust this member"))
         };
-        timeout(QUERY_MAX, query).await.map_err(|_| format!("{address} does not respond"))?
+        timeout(QUERY_TIMEOUT, query).await.map_err(|_| format!("{address} does not respond"))?
     }
 
     async fn exchange(&self, stream: &mut Stream) -> io::Result<Option<Report>> {

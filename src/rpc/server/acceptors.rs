@@ -167,7 +167,7 @@ pub(super) fn check_peer(identity: &Identity, hello: &Hello) -> Result<(), Refus
     }
     if peer.expected_node_id != identity.node_id {
         let (expected, actual) = (peer.expected_node_id, identity.node_id);
-        return Err(Refusal::NotThatNode { expected, actual });
+        return Err(Refusal::WrongNode { expected, actual });
     }
     Ok(())
 }
@@ -230,7 +230,7 @@ mod tests {
             ),
             (
                 Hello::Peer(PeerHello { expected_node_id: 3, ..PEER }),
-                Err(Refusal::NotThatNode { expected: 3, actual: 1 }),
+                Err(Refusal::WrongNode { expected: 3, actual: 1 }),
             ),
             (
                 Hello::Peer(PeerHello { incarnation: 21, ..PEER }),

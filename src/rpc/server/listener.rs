@@ -66,7 +66,7 @@ impl<A: Acceptor> Protocol for RpcProtocol<A> {
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {
         let error = match error {
             // Any unauthenticated connection can cause this, so it is only counted.
-            SetupError::Crowded => {
+            SetupError::Evicted => {
                 return self.observer.connection_refused(self.acceptor.name(), "crowded");
             }
             SetupError::Socket(error) => HandshakeError::Socket(error).into(),

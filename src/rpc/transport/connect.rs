@@ -14,7 +14,7 @@ use super::handshake::{
     HandshakeError, Hello, Identity, NodeInfo, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, greet_in,
 };
 use super::limits::{
-    CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT, PEER_CONNECT_MAX,
+    CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT, PEER_CONNECT_TIMEOUT,
     REQUEST_FRAME_BYTES_MAX, RESPONSE_FRAME_BYTES_MAX,
 };
 use super::messages::ClientTransport;
@@ -176,7 +176,7 @@ pub(in crate::rpc) async fn is_refused(address: &str, wait: Duration) -> bool {
 /// Connects to the first resolved address of `address` that responds quickly. `wait` is the time
 /// for the whole attempt, which grows with the longest supported round trip.
 async fn connect_peer(address: &str, wait: Duration) -> std::io::Result<TcpStream> {
-    let limit = PEER_CONNECT_MAX.mul_f64(wait.div_duration_f64(CONNECT_TIMEOUT).max(1.0));
+    let limit = PEER_CONNECT_TIMEOUT.mul_f64(wait.div_duration_f64(CONNECT_TIMEOUT).max(1.0));
     let mut last = std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address");
     for resolved in lookup_host(address).await? {
         match timeout(limit, TcpStream::connect(resolved)).await {

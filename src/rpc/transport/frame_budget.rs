@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
 use tokio_util::sync::PollSemaphore;
 
-use super::limits::{FRAME_ARRIVAL_MAX, PEER_FRAME_BYTES_MAX, READ_BYTES};
+use super::limits::{FRAME_ARRIVAL_TIMEOUT, PEER_FRAME_BYTES_MAX, READ_BYTES};
 
 /// The largest frame that needs no permits. One read can return this much anyway.
 pub(super) const SMALL_FRAME_BYTES_MAX: usize = READ_BYTES;
@@ -79,7 +79,7 @@ impl FrameReservation {
             let Some(permit) = ready!(self.budget.poll_acquire_many(cx, units)) else {
                 return Poll::Ready(Err(Overdue));
             };
-            self.long = Some((permit, Box::pin(sleep(FRAME_ARRIVAL_MAX))));
+            self.long = Some((permit, Box::pin(sleep(FRAME_ARRIVAL_TIMEOUT))));
         }
         let is_late = |(_, timer): &mut (_, Pin<Box<Sleep>>)| timer.as_mut().poll(cx).is_ready();
         let late = self.long.as_mut().is_some_and(is_late);

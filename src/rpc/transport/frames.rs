@@ -8,8 +8,8 @@
 //! - A length above the limit closes the connection as soon as its four bytes have arrived.
 //! - Memory for a frame grows with the bytes received, not with the announced length.
 //! - A server reads a large frame only with permits for all of it ([`FrameBudget`]), and within a
-//!   time limit ([`FRAME_ARRIVAL_MAX`]). Frames that never complete can therefore exhaust neither
-//!   memory nor the budget.
+//!   time limit ([`FRAME_ARRIVAL_TIMEOUT`]). Frames that never complete can therefore exhaust
+//!   neither memory nor the budget.
 //! - A message is encoded directly into the write buffer and decoded directly from the read buffer,
 //!   without another copy.
 //! - Messages are collected only up to [`SMALL_FRAME_BYTES_MAX`]. A larger frame holds one message.

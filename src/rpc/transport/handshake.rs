@@ -256,7 +256,7 @@ pub enum HandshakeError {
     Refused(Refusal),
     /// The other end sent a message that is not expected at this point.
     #[error("the other end sent an unexpected handshake message")]
-    OutOfTurn,
+    UnexpectedMessage,
     /// The other end accepted the connection without proving that it has the secret.
     #[error(
         "the other end could not prove that it knows the key's secret; it is not a node of this \
@@ -375,7 +375,7 @@ pub(super) async fn greet_in<S: AsyncRead + AsyncWrite + Unpin>(
             HandshakeResponse::Welcome(node_info) => Ok(node_info),
             HandshakeResponse::Refused(refusal) => Err(HandshakeError::Refused(refusal)),
             HandshakeResponse::Challenge { .. } | HandshakeResponse::Confirmed { .. } => {
-                Err(HandshakeError::OutOfTurn)
+                Err(HandshakeError::UnexpectedMessage)
             }
         }
     };

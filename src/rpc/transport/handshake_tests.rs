@@ -43,7 +43,7 @@ fn the_bytes_of_a_reply_never_change() {
         ),
         (HandshakeResponse::Refused(Refusal::NewerProtocol { newest: 1 }), b"\x00\x03\x01\x01\x01"),
         (
-            HandshakeResponse::Refused(Refusal::NotThatNode { expected: 1, actual: 2 }),
+            HandshakeResponse::Refused(Refusal::WrongNode { expected: 1, actual: 2 }),
             b"\x00\x04\x01\x02\x01\x02",
         ),
         (

@@ -54,7 +54,7 @@ pub const BUFFER_KEPT_BYTES: usize = 256 * 1_024;
 pub const RECEIVED_KEPT_BYTES: usize = 2 * READ_BYTES;
 
 /// How long a frame that is longer than one read may take to arrive at a server.
-pub const FRAME_ARRIVAL_MAX: Duration = Duration::from_secs(15);
+pub const FRAME_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long the other end may accept nothing before the connection is closed.
 pub const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -72,7 +72,7 @@ pub const PEER_UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1_500);
 /// The timeout for the TCP handshake with another node. After this time, TCP would wait a full
 /// second to retransmit its SYN, and a new connection tries sooner. The limit is above the longest
 /// round trip, and does not include name resolution.
-pub const PEER_CONNECT_MAX: Duration = Duration::from_millis(700);
+pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Maximum number of calls in flight on one client connection. Further calls wait.
 pub const CLIENT_IN_FLIGHT_MAX: usize = 4_096;

@@ -27,7 +27,7 @@ pub enum Refusal {
     },
     /// Another node is at this address.
     #[error("node {actual} is at this address, not node {expected}; check the members' addresses")]
-    NotThatNode {
+    WrongNode {
         /// The node that the caller expected.
         expected: NodeId,
         /// The node at this address.
@@ -130,7 +130,7 @@ impl Refusal {
             Self::Full { .. } | Self::NotReady => true,
             Self::WrongCluster { .. }
             | Self::NewerProtocol { .. }
-            | Self::NotThatNode { .. }
+            | Self::WrongNode { .. }
             | Self::OtherIncarnation { .. }
             | Self::StaleStart { .. }
             | Self::OtherCertificate { .. }
@@ -151,7 +151,7 @@ impl Refusal {
         match self {
             Self::WrongCluster { .. } | Self::WrongClusterName { .. } => "wrong_cluster",
             Self::NewerProtocol { .. } => "newer_protocol",
-            Self::NotThatNode { .. } => "not_that_node",
+            Self::WrongNode { .. } => "not_that_node",
             Self::OtherIncarnation { .. } => "other_incarnation",
             Self::PeersOnly | Self::ClientsOnly => "wrong_port",
             Self::Full { .. } => "full",

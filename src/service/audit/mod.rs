@@ -41,7 +41,7 @@ use std::sync::Arc;
 
 use chained_file::ChainedFile;
 use queue::Queue;
-pub use record::{AuditCaller, AuditRecord, Decision, id_of_one_request};
+pub use record::{AuditCaller, AuditRecord, Decision, standalone_request_id};
 use refusals::Refusals;
 pub use tail::{AuditLines, AuditQuery};
 

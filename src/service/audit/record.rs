@@ -46,7 +46,7 @@ pub struct AuditRecord {
 }
 
 /// Returns the ID that audit lines show for a request outside any session.
-pub fn id_of_one_request(request_id: u128) -> RequestId {
+pub fn standalone_request_id(request_id: u128) -> RequestId {
     let client = ClientId(request_id);
     RequestId { client, sequence: 0, lowest_unanswered: 0, begun_ms: 0, window_ms: 0 }
 }

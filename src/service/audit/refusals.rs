@@ -52,7 +52,7 @@ impl Window {
         false
     }
 
-    fn is_over(&self) -> bool {
+    fn has_elapsed(&self) -> bool {
         self.begun.is_some_and(|begun| begun.elapsed() >= WINDOW)
     }
 }
@@ -88,7 +88,7 @@ impl Sink for Refusals {
     }
 
     fn flush(&mut self, is_last: bool) -> io::Result<()> {
-        if !is_last && !self.window.is_over() {
+        if !is_last && !self.window.has_elapsed() {
             return Ok(());
         }
         let ended = std::mem::take(&mut self.window);

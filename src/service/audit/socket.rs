@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::clock::monotonic;
 
 /// The timeout for a write to the collector. Writes to the file wait meanwhile.
-const SEND_MAX: Duration = Duration::from_millis(200);
+const SEND_TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait after a failure before the collector is tried again.
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -49,7 +49,7 @@ impl AuditSocket {
             Some(stream) => stream,
             none => {
                 let stream = UnixStream::connect(&self.path)?;
-                stream.set_write_timeout(Some(SEND_MAX))?;
+                stream.set_write_timeout(Some(SEND_TIMEOUT))?;
                 none.insert(stream)
             }
         };

@@ -95,6 +95,6 @@ impl Watcher {
 fn view_for(raft: &RaftHandle, watch: &Watch, from: u64) -> Result<View, RequestError> {
     let mut view = raft.view()?;
     let oldest = from.saturating_sub(1).max(watch.compacted_at_start.load(Ordering::Relaxed));
-    view.reach_back(oldest).map_err(|error| raft.unreadable(&error))?;
+    view.expose_compacted(oldest).map_err(|error| raft.unreadable(&error))?;
     Ok(view)
 }

@@ -28,7 +28,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const UPLOAD_RATE_MIN: u64 = 64 << 10;
 
 /// How long an idle connection is kept. S3 closes it after 20 s.
-const IDLE_MAX: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -80,7 +80,7 @@ impl Pool {
             .idle
             .lock()
             .pop()
-            .filter(|link| link.address == address && link.used.elapsed() < IDLE_MAX);
+            .filter(|link| link.address == address && link.used.elapsed() < IDLE_TIMEOUT);
         let Link { address, mut sender, mut connection, .. } = match idle {
             Some(link) => link,
             None => timeout(SILENCE_MAX, self.connect(address, has_tls)).await??,

@@ -33,7 +33,7 @@ use serde::de::DeserializeOwned;
 
 pub use catalog::{Catalog, Chain};
 pub use name::{LogName, Name};
-pub use object::{LogObject, Manifest, Mark};
+pub use object::{LogObject, Manifest, TimelineMark};
 pub use restore::{Recovered, Target};
 
 use super::StorageError;

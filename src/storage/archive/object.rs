@@ -32,12 +32,12 @@ pub struct Manifest {
 pub struct LogObject {
     pub entries: Vec<LogEntry>,
     /// The known points and hashes of some of the entries, in order.
-    pub marks: Vec<Mark>,
+    pub marks: Vec<TimelineMark>,
 }
 
 /// A log index with its revision and time, and the state hash at that index.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Mark {
+pub struct TimelineMark {
     pub point: Point,
     pub hash: StateHash,
 }

@@ -178,7 +178,7 @@ impl SnapshotFile {
         // The receiver is gone if the load has failed.
         let verify = move || self.verify(read).map(|()| succeeded.send(()));
         let name = "snapshot-verify";
-        let (loaded, verified) = crate::runtime::side_by_side(name, load, verify)
+        let (loaded, verified) = crate::runtime::run_in_parallel(name, load, verify)
             .map_err(|source| StorageError::Thread { name, source })?;
         verified.map(|_sent| loaded)
     }

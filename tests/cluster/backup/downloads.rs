@@ -5,14 +5,14 @@ use std::fs;
 use chainfire::client::{Client, Error, SnapshotOpened};
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Holds};
+use crate::cluster::harness::{Cluster, FailpointHolds};
 
 const POINT: &str = "snapshot.before_sync";
 
 /// Opens a snapshot whose export is held at [`POINT`]. Also returns the index that it must contain.
-async fn begin() -> (Cluster, Holds, u64) {
+async fn begin() -> (Cluster, FailpointHolds, u64) {
     let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
+    let holds = FailpointHolds::new(cluster.directory());
     holds.attach(&mut cluster.nodes[0]);
     cluster.start_all();
     cluster.client().put("key", "value").await.expect("put");

@@ -11,11 +11,11 @@ use super::Node;
 const HOLD_DIR: &str = "CHAINFIRE_HOLD_DIR";
 
 /// The failpoints at which nodes are currently held. Each hold is a file in one directory.
-pub struct Holds {
+pub struct FailpointHolds {
     directory: PathBuf,
 }
 
-impl Holds {
+impl FailpointHolds {
     /// Creates an empty set of holds in a new directory under `parent`.
     pub fn new(parent: &Path) -> Self {
         let directory = parent.join("holds");

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub use cluster::{Cluster, dump};
 pub use command::{chainfire, chainfire_with_input, command};
-pub use holds::Holds;
+pub use holds::FailpointHolds;
 pub use keys::{cluster_key_file, root_credentials, root_credentials_file};
 pub use load::{Load, put_concurrently, random_bytes};
 pub use node::Node;

@@ -9,7 +9,9 @@ use std::time::Duration;
 use chainfire::client::Client;
 use chainfire::wait::{WAIT_MAX, eventually};
 
-use crate::cluster::harness::{Cluster, Holds, Link, Proxy, free_address, root_credentials};
+use crate::cluster::harness::{
+    Cluster, FailpointHolds, Link, Proxy, free_address, root_credentials,
+};
 use crate::cluster::join::metric;
 
 /// A time to live that outlasts a test.
@@ -30,7 +32,7 @@ enum Fault {
 struct FaultFixture {
     cluster: Cluster,
     proxies: Vec<Proxy>,
-    holds: Vec<Holds>,
+    holds: Vec<FailpointHolds>,
     leader: usize,
     victim: usize,
 }
@@ -48,7 +50,7 @@ impl FaultFixture {
             node.etcd = Some(free_address());
             members.push(format!("{}={}", node.name, proxy.address));
             proxies.push(proxy);
-            let own = Holds::new(&directory.join(format!("{}-holds", node.name)));
+            let own = FailpointHolds::new(&directory.join(format!("{}-holds", node.name)));
             own.attach(node);
             holds.push(own);
         }

@@ -284,7 +284,7 @@ impl History {
                 OperationResponse::Access(_)
                 | OperationResponse::Cluster(_)
                 | OperationResponse::DeleteContinued { .. }
-                | OperationResponse::Again(_),
+                | OperationResponse::AlreadyApplied(_),
             ) => unreachable!("none is generated"),
             Err(error) => count(coverage, &name_of(error)),
         }

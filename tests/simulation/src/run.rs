@@ -126,7 +126,7 @@ impl Run {
         archive::heal();
         self.until("an archive of every write", |cluster| {
             let leader =
-                cluster.nodes.iter().filter_map(Node::handles).find(|it| it.raft.leads())?;
+                cluster.nodes.iter().filter_map(Node::handles).find(|it| it.raft.is_leader())?;
             let archived = leader.health.archive()?.ranges.last()?.to.revision;
             (archived == leader.raft.applied_revision()).then_some(archived)
         })

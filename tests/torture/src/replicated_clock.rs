@@ -59,7 +59,7 @@ impl Watch {
     /// Records how far the clock advanced, and reports a violation if that was too far.
     pub async fn end(self, c: &mut Cluster) {
         let Some((first, latest, elapsed)) = self.task.await.expect("the watch") else {
-            return c.surprise("no node told the replicated time");
+            return c.record_failure("no node told the replicated time");
         };
         let advanced = Duration::from_millis(latest.saturating_sub(first));
         let faults = u32::try_from(c.faults.len()).unwrap_or(u32::MAX);

@@ -32,7 +32,7 @@ pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     if let Err(error) = fill_and_empty(&mut c, arguments.seed).await {
-        c.surprise(error);
+        c.record_failure(error);
     }
     Ok(c.finish(false) && overwrite_all(arguments).await?)
 }
@@ -77,14 +77,14 @@ async fn overwrite_all(arguments: &Arguments) -> Result<bool, String> {
     let machines = Machines::plain(3, 3).on_mib(DISK_MIB);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     if let Err(error) = c.bootstrap().await {
-        c.surprise(error);
+        c.record_failure(error);
     }
     println!("seed {}; {} MiB onto disks of {DISK_MIB} MiB", arguments.seed, arguments.mib);
     let client = c.client_of_all(10_000, 2_000, true);
     let mut seeds = Rng::stream(arguments.seed, Stream::Clients, 0);
     let (begun, mut puts, mut peak_bytes) = (Instant::now(), 0, [0; 3]);
     let total = arguments.mib * PUTS_PER_MIB;
-    while puts < total && c.surprises.is_empty() {
+    while puts < total && c.unexpected_failures.is_empty() {
         let each = (total - puts).min(ROUND_MIB * PUTS_PER_MIB).div_ceil(WRITERS);
         let mut writers = JoinSet::new();
         for _ in 0..WRITERS {
@@ -98,8 +98,10 @@ async fn overwrite_all(arguments: &Arguments) -> Result<bool, String> {
             while let Some(ended) = writers.try_join_next() {
                 let (done, failure) = ended.expect("a writer does not panic");
                 puts += done;
-                if let Some(failure) = failure.filter(|failure| !c.surprises.contains(failure)) {
-                    c.surprise(failure);
+                if let Some(failure) =
+                    failure.filter(|failure| !c.unexpected_failures.contains(failure))
+                {
+                    c.record_failure(failure);
                 }
             }
         }

@@ -40,7 +40,7 @@ pub async fn run(arguments: &Arguments) -> Result<bool, String> {
     println!("seed {}; {} rounds", arguments.seed, arguments.count);
     match churn(&mut c, arguments).await {
         Ok(samples) => judge(&mut c, &samples),
-        Err(error) => c.surprise(error.to_string()),
+        Err(error) => c.record_failure(error.to_string()),
     }
     Ok(c.finish(arguments.keep))
 }
@@ -53,7 +53,7 @@ async fn churn(c: &mut Cluster, arguments: &Arguments) -> Result<Vec<Sample>, Bo
     fill_tables(c).await?;
     let mut rng = Rng::stream(arguments.seed, Stream::Clients, 0);
     let mut samples = vec![];
-    while (samples.len() as u64) < arguments.count && c.surprises.is_empty() {
+    while (samples.len() as u64) < arguments.count && c.unexpected_failures.is_empty() {
         timeout(ROUND_MAX, round(c, samples.len(), &mut rng)).await??;
         c.wait(ROUND_EVERY_MS).await;
         samples.push([measure(c, 0)?, measure(c, 1)?, measure(c, 2)?]);
@@ -119,7 +119,7 @@ fn measure(c: &Cluster, slot: usize) -> Result<[u64; 3], Box<dyn Error>> {
 
 fn judge(c: &mut Cluster, samples: &[Sample]) {
     if samples.len() < 3 {
-        return c.surprise("the run was too short to judge");
+        return c.record_failure("the run was too short to judge");
     }
     println!("{} rounds; peak of the second third -> median of the last", samples.len());
     for (index, (name, slack)) in MEASURES.into_iter().enumerate() {
@@ -128,7 +128,7 @@ fn judge(c: &mut Cluster, samples: &[Sample]) {
             let (before, after) = levels(&series);
             println!("n{slot} {name:22} {before:8} -> {after:8}");
             if after > before + slack {
-                c.surprise(format!("n{slot}: {name} grew by more than {slack}"));
+                c.record_failure(format!("n{slot}: {name} grew by more than {slack}"));
             }
         }
     }

@@ -15,14 +15,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::rules::Change;
-use super::voters::{change, check, hand_over_if_leader, member};
-use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, RETRY_PAUSE, propose};
+use super::voters::{change, check, member, transfer_leadership_from};
+use crate::actors::membership::context::{CHANGE_TIMEOUT, MembershipContext, RETRY_PAUSE, propose};
 use crate::actors::raft::{MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{ClusterOperation, ClusterResponse, NodeId, RequestError};
 
 /// How long the leader tries to notify a node that was removed.
-const NOTIFY_MAX: Duration = Duration::from_secs(2);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Removes a member. If it is the leader, it transfers leadership first.
 pub(super) async fn remove(
@@ -36,7 +36,7 @@ pub(super) async fn remove(
     }
     let node = member(context, node)?;
     check(context, Change::Remove(node), force).await?;
-    hand_over_if_leader(context, node, deadline).await?;
+    transfer_leadership_from(context, node, deadline).await?;
     set_leaving(context, node, Some(force), deadline).await?;
     match finish_leaving(context, node, force, deadline).await {
         Err(refusal @ RequestError::Refused { .. }) => {
@@ -88,7 +88,7 @@ fn notify_removed(context: &MembershipContext, before: &MembershipView, node: No
     let Some(address) = before.nodes.get(&node) else { return members.forget_peer(node) };
     let peer = members.connection(node, &address.peer_addr, Lane::Control);
     context.tasks.run_job("notify-removed", async move {
-        if let Err(error) = peer.check_standing(NOTIFY_MAX).await {
+        if let Err(error) = peer.check_standing(NOTIFY_TIMEOUT).await {
             tracing::debug!(node, %error, "cannot notify a removed node; it will check later");
         }
         members.forget_peer(node);
@@ -109,7 +109,7 @@ pub(super) async fn replace(
     }
     let old = member(context, old)?;
     let (view, voters) = check(context, Change::Replace { old, new }, force).await?;
-    hand_over_if_leader(context, old, deadline).await?;
+    transfer_leadership_from(context, old, deadline).await?;
     if voters == view.voters() {
         finish_leaving(context, old, force, deadline).await?;
     } else {
@@ -121,10 +121,10 @@ pub(super) async fn replace(
 
 /// Completes the joint consensus change and the removals that a failed leader left unfinished.
 pub(super) async fn complete_changes(context: &MembershipContext) {
-    let deadline = Instant::now() + CHANGE_MAX;
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
     let view = context.members.view();
     let me = context.raft.node().node_id;
-    if view.leads && view.is_joint() {
+    if view.is_leader && view.is_joint() {
         tracing::info!("completing an unfinished membership change");
         if let Err(error) = complete_joint(context, &view, deadline).await {
             tracing::info!(%error, "the membership change is still pending");
@@ -132,9 +132,9 @@ pub(super) async fn complete_changes(context: &MembershipContext) {
         }
     }
     let node_registry = context.members.node_registry();
-    if view.leads
+    if view.is_leader
         && node_registry.leaving.contains_key(&me)
-        && let Err(error) = hand_over_if_leader(context, me, deadline).await
+        && let Err(error) = transfer_leadership_from(context, me, deadline).await
     {
         // No other node would complete the removal while this one is the leader.
         tracing::info!(%error, "this node is being removed but is still the leader");
@@ -155,7 +155,7 @@ async fn complete_joint(
 ) -> Result<(), RequestError> {
     let replaced = view.replaced_by(&view.voters());
     for node in &replaced {
-        hand_over_if_leader(context, *node, deadline).await?;
+        transfer_leadership_from(context, *node, deadline).await?;
     }
     change(context, view, MembershipChange::SetVoters(view.voters()), deadline).await?;
     replaced.into_iter().for_each(|node| notify_removed(context, view, node));

@@ -10,8 +10,10 @@ use tokio::time::Instant;
 use super::addresses::update_addresses;
 use super::removal;
 use super::rules::Change;
-use super::voters::{change, check, hand_over_if_leader, member, refused, successor, unavailable};
-use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, propose};
+use super::voters::{
+    change, check, member, refused, successor, transfer_leadership_from, unavailable,
+};
+use crate::actors::membership::context::{CHANGE_TIMEOUT, MembershipContext, propose};
 use crate::actors::raft::MembershipChange;
 use crate::machine::StateView as _;
 use crate::types::{
@@ -208,7 +210,7 @@ async fn set_role(
     let node_id = member(context, node)?;
     let (view, voters) = check(context, make_change(node_id), force).await?;
     if voters != view.voters() {
-        hand_over_if_leader(context, node_id, deadline).await?;
+        transfer_leadership_from(context, node_id, deadline).await?;
         change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
     }
     Ok(ClusterResponse::Done { node_id })
@@ -220,7 +222,7 @@ async fn finish_upgrade(
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
     let command_format = context.members.reads_format();
-    context.members.check_is_read(command_format)?;
+    context.members.check_all_can_read(command_format)?;
     propose(context, ClusterOperation::UseFormat { command_format }, deadline).await?;
     // A node with an older release may have rejoined just before the switch.
     context.members.check_format(command_format)?;
@@ -239,7 +241,7 @@ async fn move_leader(
     };
     if to != me {
         check(context, Change::Lead(to), false).await?;
-        if !context.members.hand_over_to(to, deadline.min(Instant::now() + CHANGE_MAX)).await {
+        if !context.members.hand_over_to(to, deadline.min(Instant::now() + CHANGE_TIMEOUT)).await {
             return Err(unavailable("the member did not take over leadership"));
         }
     }

@@ -11,7 +11,9 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::rules::{self, Change, Refusal, Roles};
-use crate::actors::membership::context::{CHANGE_MAX, LAG_MAX, MembershipContext, has_caught_up};
+use crate::actors::membership::context::{
+    CHANGE_TIMEOUT, LAG_MAX, MembershipContext, has_caught_up,
+};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{NodeId, RequestError};
@@ -71,10 +73,10 @@ impl From<Refusal> for RequestError {
 }
 
 fn check_caught_up(view: &MembershipView, node: NodeId) -> Result<(), RequestError> {
-    if view.leads && has_caught_up(view, node) {
+    if view.is_leader && has_caught_up(view, node) {
         return Ok(());
     }
-    let Some(lag) = view.lag_of(node).filter(|_| view.leads) else {
+    let Some(lag) = view.lag_of(node).filter(|_| view.is_leader) else {
         // A new leader learns the lag from the next heartbeat, so the caller should retry.
         return Err(unavailable("the member's progress is not known yet"));
     };
@@ -86,7 +88,7 @@ fn check_caught_up(view: &MembershipView, node: NodeId) -> Result<(), RequestErr
 /// Returns the membership, if this node is the leader and no change is in progress.
 pub(super) fn stable_view(context: &MembershipContext) -> Result<MembershipView, RequestError> {
     let view = context.members.view();
-    if !view.leads {
+    if !view.is_leader {
         return Err(unavailable("this node is not the leader"));
     }
     if view.is_joint() {
@@ -126,7 +128,7 @@ pub(super) async fn change(
     change: MembershipChange,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    let deadline = deadline.min(Instant::now() + CHANGE_MAX);
+    let deadline = deadline.min(Instant::now() + CHANGE_TIMEOUT);
     context.members.change(view, change, deadline).await.map_err(|error| match error {
         ChangeError::NotLeader => unavailable("this node is not the leader"),
         ChangeError::Busy(reason) => RequestError::Unavailable { reason },
@@ -136,7 +138,7 @@ pub(super) async fn change(
 
 /// Transfers leadership if `node` is this leader and is about to lose its vote. The caller then
 /// retries on the next leader.
-pub(super) async fn hand_over_if_leader(
+pub(super) async fn transfer_leadership_from(
     context: &MembershipContext,
     node: NodeId,
     deadline: Instant,
@@ -145,7 +147,7 @@ pub(super) async fn hand_over_if_leader(
         return Ok(());
     }
     let successor = successor(context, node).await?;
-    let deadline = deadline.min(Instant::now() + CHANGE_MAX);
+    let deadline = deadline.min(Instant::now() + CHANGE_TIMEOUT);
     if context.members.hand_over_to(successor, deadline).await {
         return Err(unavailable("leadership was handed over"));
     }

@@ -43,7 +43,7 @@ use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterOperation, JoinId, JoinProgress, JoinRecord, NodeId};
 
 /// The timeout for recording a join's progress.
-const RECORD_MAX: Duration = Duration::from_secs(5);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An event in one attempt at a step. Events of abandoned attempts are ignored.
 pub struct JoinEvent {
@@ -96,7 +96,7 @@ impl Joins {
     /// Cancels obsolete steps. On the leader, starts a step for each open join that has none.
     pub(super) fn drive(&mut self, changes: &mut Changes) {
         let (leads, registry) =
-            (self.context.members.view().leads, self.context.members.node_registry());
+            (self.context.members.view().is_leader, self.context.members.node_registry());
         self.running.retain(|join_id, attempt| {
             let phase = registry.joins.get(join_id).map(|join| join.progress.phase);
             // The registry shows a record before the task that wrote it returns. Only that task's
@@ -260,7 +260,7 @@ async fn record(
 ) {
     let (join_id, node, phase) = (join.join_id, join.node_id, progress.phase);
     let operation = ClusterOperation::AdvanceJoin { join_id, from: join.progress.phase, progress };
-    let written = propose(context, operation, Instant::now() + RECORD_MAX).await;
+    let written = propose(context, operation, Instant::now() + RECORD_TIMEOUT).await;
     crash_point("join.recorded");
     match written {
         Ok(_) if phase.is_over() => {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::plan::Outcome;
 use super::rounds::Rounds;
 use crate::actors::membership::changes::check_quorum;
-use crate::actors::membership::context::{CHANGE_MAX, MembershipContext, has_caught_up};
+use crate::actors::membership::context::{CHANGE_TIMEOUT, MembershipContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::actors::snapshot::PreseedTarget;
 use crate::failpoint::{Fault, crash_point, planted};
@@ -18,11 +18,11 @@ use crate::rpc::peer::Lane;
 use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
 
 /// A learner that receives nothing for this long has stalled.
-const CATCH_UP_STALL_MAX: Duration = Duration::from_secs(60);
+const CATCH_UP_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the learner's progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of a status request to the joining node.
-const STATUS_MAX: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl MembershipContext {
     pub(super) async fn hold(&self, join: &JoinRecord) -> Outcome {
@@ -49,7 +49,7 @@ impl MembershipContext {
         if view.purged_index.is_some_and(|purged| purged > snapshot.index) {
             return unusable("the log was purged past the snapshot");
         }
-        if let Err(outcome) = self.check_held(join, snapshot).await
+        if let Err(outcome) = self.check_has_snapshot(join, snapshot).await
             && !planted(Fault::UnseededLearner)
         {
             return outcome;
@@ -69,10 +69,10 @@ impl MembershipContext {
     }
 
     /// Checks that the node still has its snapshot.
-    async fn check_held(&self, join: &JoinRecord, snapshot: LogId) -> Result<(), Outcome> {
+    async fn check_has_snapshot(&self, join: &JoinRecord, snapshot: LogId) -> Result<(), Outcome> {
         let target = target_of(join);
         let lane = self.members.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
-        match lane.snapshot_status(STATUS_MAX).await {
+        match lane.snapshot_status(STATUS_TIMEOUT).await {
             Ok(status) if status.held.is_some_and(|held| held >= snapshot) => Ok(()),
             Ok(_) => Err(unusable("the node has lost the snapshot")),
             Err(error) => Err(failed(&error)),
@@ -89,7 +89,7 @@ impl MembershipContext {
             if view.is_voter(node) {
                 return Outcome::CaughtUp;
             }
-            if !view.leads {
+            if !view.is_leader {
                 return Outcome::Failed { reason: "this node is no longer the leader".to_owned() };
             }
             if !view.contains(node) {
@@ -112,8 +112,8 @@ impl MembershipContext {
             if matched > best {
                 (best, progressed_at) = (matched, Instant::now());
             }
-            if progressed_at.elapsed() > CATCH_UP_STALL_MAX {
-                let seconds = CATCH_UP_STALL_MAX.as_secs();
+            if progressed_at.elapsed() > CATCH_UP_STALL_TIMEOUT {
+                let seconds = CATCH_UP_STALL_TIMEOUT.as_secs();
                 let reason = format!("the learner received nothing for {seconds} seconds");
                 return Outcome::PermanentFailure { reason };
             }
@@ -182,7 +182,7 @@ impl MembershipContext {
         view: &MembershipView,
         change: MembershipChange,
     ) -> Result<(), ChangeError> {
-        self.members.change(view, change, Instant::now() + CHANGE_MAX).await
+        self.members.change(view, change, Instant::now() + CHANGE_TIMEOUT).await
     }
 }
 

@@ -9,7 +9,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{MissedTickBehavior, interval};
 
-use self::replicated::{Leads, ReplicatedClock, TICK};
+use self::replicated::{LeadershipReport, ReplicatedClock, TICK};
 use super::engine::{Engine, quorum_heard_at};
 use crate::clock::monotonic;
 
@@ -59,7 +59,7 @@ impl Timekeeper {
             let metrics = metrics.borrow_watched();
             let confirmed = || quorum_heard_at(&metrics, now);
             (metrics.state == ServerState::Leader)
-                .then(|| Leads { term: metrics.current_term, confirmed: confirmed() })
+                .then(|| LeadershipReport { term: metrics.current_term, confirmed: confirmed() })
         };
         self.clock.tick(leads, self.engine.applied_time_ms(), now);
     }

@@ -226,7 +226,7 @@ impl Election {
             // Another candidate gets time to win first. Holding this node's vote does not prove
             // that it is still campaigning, because a rejected candidate adopts the vote of the
             // node that rejected it. (Initial members start with a vote of term 0.)
-            None if vote.term > 0 && silence.nobody_leads() => match vote.voted_for == me {
+            None if vote.term > 0 && silence.is_leaderless() => match vote.voted_for == me {
                 true => Some(monotonic()),
                 false => Some(voted_at + silence.turn(CANDIDATE_ROUNDS)),
             },

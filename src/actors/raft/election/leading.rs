@@ -38,7 +38,7 @@ impl Election {
         loop {
             ticks.tick().await;
             self.end_failed_transfer().await;
-            if self.engine.leads() && self.engine.raft().trigger().heartbeat().await.is_err() {
+            if self.engine.is_leader() && self.engine.raft().trigger().heartbeat().await.is_err() {
                 return;
             }
         }

@@ -74,7 +74,7 @@ impl Election {
     }
 
     /// Returns whether there was evidence of a leader within the maximum election timeout.
-    pub fn is_led(&self) -> bool {
+    pub fn has_recent_leader(&self) -> bool {
         self.without_leader() <= self.timings.limit_max()
     }
 

@@ -111,7 +111,7 @@ impl Silence {
     }
 
     /// Returns whether the last leader's process is dead and no leader has been heard since.
-    pub(super) fn nobody_leads(&self) -> bool {
+    pub(super) fn is_leaderless(&self) -> bool {
         self.gone.is_some()
     }
 

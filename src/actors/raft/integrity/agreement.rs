@@ -29,7 +29,7 @@ pub(super) fn compare(hashes: &BTreeMap<NodeId, StateHash>) -> Verdict {
 
 /// Returns whether the other members' hashes at the same index support `state`. They do if more of
 /// them match than differ, or if there are none.
-pub fn is_held(state: StateHash, others: impl IntoIterator<Item = StateHash>) -> bool {
+pub fn is_supported_by(state: StateHash, others: impl IntoIterator<Item = StateHash>) -> bool {
     let (mut same, mut different) = (0, 0);
     for other in others {
         *(if other == state { &mut same } else { &mut different }) += 1;
@@ -74,7 +74,7 @@ mod tests {
             (&[1, 2, 3], false),
         ] {
             assert_eq!(
-                is_held(StateHash([1; 16]), hashes(others).into_values()),
+                is_supported_by(StateHash([1; 16]), hashes(others).into_values()),
                 held,
                 "{others:?}"
             );

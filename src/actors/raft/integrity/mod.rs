@@ -26,7 +26,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-pub use self::agreement::is_held;
+pub use self::agreement::is_supported_by;
 use self::agreement::{Verdict, compare};
 use crate::actors::raft::engine::{Engine, Leadership};
 use crate::actors::trust::Duty;
@@ -44,7 +44,7 @@ const QUERIES_MAX: u32 = 7;
 
 /// Fetches a member's state hash at `index`. Returns `None` if the member cannot provide it or is
 /// untrusted.
-pub async fn ask_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
+pub async fn fetch_state_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
     let mut pause = BEHIND_PAUSE;
     for _ in 0..QUERIES_MAX {
         match peer.state_hash(index, peer.quick_limit()).await {
@@ -122,7 +122,7 @@ impl Integrity {
     ///
     /// # Errors
     /// Fails if this node is untrusted, which includes differing from the majority.
-    pub async fn is_agreed(&self) -> Result<bool, RequestError> {
+    pub async fn matches_majority(&self) -> Result<bool, RequestError> {
         self.engine.trust().check_exports()?;
         let me = self.engine.node().node_id;
         let index = self.engine.applied_log_id().map_or(0, |applied| applied.index);
@@ -142,10 +142,10 @@ impl Integrity {
 
     /// Checks a snapshot's hash against those of its members at its last index, as far as they are
     /// reachable and still have that hash.
-    pub async fn check_held(&self, snapshot: &SnapshotHeader) -> Result<(), PeerRefusal> {
+    pub async fn check_snapshot_hash(&self, snapshot: &SnapshotHeader) -> Result<(), PeerRefusal> {
         let index = snapshot.last_log_id.map_or(0, |last| last.index);
         let answered = self.fetch_hashes(&snapshot.membership.nodes, index).await;
-        if is_held(snapshot.hash, answered.into_iter().filter_map(|(_, hash)| hash)) {
+        if is_supported_by(snapshot.hash, answered.into_iter().filter_map(|(_, hash)| hash)) {
             return Ok(());
         }
         let reason =
@@ -169,7 +169,7 @@ impl Integrity {
         let others = nodes.iter().filter(|(node, _)| **node != me);
         let requests = others.map(|(node, address)| async {
             let peer = self.engine.peers().peer(*node, &address.peer_addr, Lane::Control);
-            (*node, ask_hash(&peer, index).await)
+            (*node, fetch_state_hash(&peer, index).await)
         });
         futures_util::future::join_all(requests).await
     }

@@ -33,9 +33,9 @@ use crate::storage::state::Prepared;
 use crate::types::{LogId, Vote};
 
 /// The timeout for draining. The sender retries after it.
-const DRAIN_MAX: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long openraft may leave committed entries unapplied before it counts as drained.
-const IDLE_MAX: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftSnapshots {
     /// Checks a snapshot that came with `vote`, before it is loaded.
@@ -45,7 +45,7 @@ impl RaftSnapshots {
         header: &SnapshotHeader,
     ) -> Result<(), PeerRefusal> {
         self.check_snapshot(vote, header.last_log_id)?;
-        self.integrity.check_held(header).await
+        self.integrity.check_snapshot_hash(header).await
     }
 
     /// Rejects a vote that is not committed, or is older than one that this node has seen.
@@ -88,10 +88,10 @@ impl RaftSnapshots {
     ) -> Result<Vote, PeerRefusal> {
         let meta = prepared.header().meta().map_err(|error| invalid(&error.to_string()))?;
         // This waits for the appends in flight and rejects new ones.
-        let closed = timeout(DRAIN_MAX, self.replication.suspend_appends()).await;
+        let closed = timeout(DRAIN_TIMEOUT, self.replication.suspend_appends()).await;
         let Ok(_closed) = closed else { return Err(PeerRefusal::Busy) };
         crash_point("install.drain");
-        if timeout(DRAIN_MAX, self.drained()).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.drained()).await.is_err() {
             return Err(PeerRefusal::Busy);
         }
         crash_point("install.drained");
@@ -129,7 +129,7 @@ impl RaftSnapshots {
             };
             // After a leader change, openraft applies no entry until the new leader has confirmed
             // it. A leader that is sending a snapshot never does.
-            if timeout(IDLE_MAX, applied).await.is_ok() || was_idle && self.is_idle() {
+            if timeout(IDLE_TIMEOUT, applied).await.is_ok() || was_idle && self.is_idle() {
                 return;
             }
         }

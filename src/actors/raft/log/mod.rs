@@ -115,7 +115,7 @@ impl RaftSnapshots {
     /// Checks that the other members have the same state as this node, before it seeds another
     /// node.
     pub(in crate::actors) async fn check_agrees(&self) -> Result<(), RequestError> {
-        if self.integrity.is_agreed().await? {
+        if self.integrity.matches_majority().await? {
             return Ok(());
         }
         let reason = "the members' states differ, and no majority agrees".to_owned();
@@ -125,7 +125,7 @@ impl RaftSnapshots {
     /// Checks that no majority contradicts this node, before an operator saves a snapshot. A lack
     /// of any majority is allowed, because operators then save each member's state to compare them.
     pub(in crate::actors) async fn check_not_contradicted(&self) -> Result<(), RequestError> {
-        self.integrity.is_agreed().await.map(drop)
+        self.integrity.matches_majority().await.map(drop)
     }
 
     /// On the leader, returns the voters that responded recently, longest log first.

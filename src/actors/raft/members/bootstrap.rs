@@ -10,7 +10,7 @@ use crate::types::{NodeId, PeerAddress};
 
 impl RaftMembers {
     /// Returns whether this node has ever been part of a cluster.
-    pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
+    pub async fn is_initialized(&self) -> Result<bool, ConsensusError> {
         let initialized = self.engine.raft().is_initialized().await;
         initialized.map_err(|error| ConsensusError::Start(error.to_string()))
     }
@@ -26,7 +26,7 @@ impl RaftMembers {
 
     /// Bootstraps the cluster with these voters, on a node whose log is empty. Every initial member
     /// does so with the same list. It does nothing on a node that already has a log.
-    pub async fn found(
+    pub async fn bootstrap(
         &self,
         members: BTreeMap<NodeId, PeerAddress>,
     ) -> Result<(), ConsensusError> {

@@ -31,7 +31,7 @@ pub(in crate::actors) struct MembershipView {
     /// The log entry that holds this membership.
     pub(in crate::actors) log_id: Option<LogId>,
     /// Whether this node leads.
-    pub(in crate::actors) leads: bool,
+    pub(in crate::actors) is_leader: bool,
     /// This node's term.
     pub(in crate::actors) term: u64,
     /// The voter sets. There are two during joint consensus.
@@ -70,7 +70,7 @@ impl MembershipView {
     pub(in crate::actors) fn leads_a_quorum(&self) -> bool {
         let is_heard =
             |voters: &BTreeSet<_>| 2 * voters.intersection(&self.alive).count() > voters.len();
-        self.leads && self.voter_sets.iter().all(is_heard)
+        self.is_leader && self.voter_sets.iter().all(is_heard)
     }
 
     /// Returns the voters that can take over from `leader`, longest log first. Members that are
@@ -143,10 +143,10 @@ impl RaftMembers {
         let metrics = self.engine.metrics();
         let me = self.engine.node().node_id;
         let config = metrics.membership_config.membership();
-        let leads = self.engine.leading_vote().is_some();
+        let is_leader = self.engine.leading_vote().is_some();
         let mut alive = BTreeSet::new();
         let mut matched = BTreeMap::new();
-        if leads {
+        if is_leader {
             alive.insert(me);
             for (id, at) in metrics.heartbeat.iter().flatten() {
                 if at.as_ref().is_some_and(|at| at.elapsed() < SILENT_MAX) {
@@ -158,7 +158,7 @@ impl RaftMembers {
         }
         MembershipView {
             log_id: metrics.membership_config.log_id().as_ref().map(log_id_from_openraft),
-            leads,
+            is_leader,
             term: metrics.current_term,
             voter_sets: config.get_joint_config().clone(),
             nodes: config.nodes().map(|(id, node)| (*id, node.clone())).collect(),

@@ -37,7 +37,7 @@ impl RaftMembers {
     }
 
     /// Checks that every member can read `needed`, before an upgrade is finished.
-    pub fn check_is_read(&self, needed: u8) -> Result<(), RequestError> {
+    pub fn check_all_can_read(&self, needed: u8) -> Result<(), RequestError> {
         let nodes = self.view().nodes.into_keys();
         find_outdated_node(needed, nodes, &self.engine.node_registry()).map_or(Ok(()), |(node, reads)| {
             let reason = format!(

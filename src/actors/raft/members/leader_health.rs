@@ -21,7 +21,7 @@ const STALL_MAX: Duration = Duration::from_millis(1_500);
 /// leader's copy.
 const WRITE_MAX: Duration = Duration::from_secs(4);
 /// The timeout of a leadership transfer.
-const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of checks that must find a slow link before a transfer. An outage looks like a slow
 /// link for 1.5 s.
 const SLOW_CHECKS_MAX: u32 = 10;
@@ -46,7 +46,7 @@ impl SlowLink {
     ) -> Option<NodeId> {
         let voters = view.voters();
         let timely = voters.iter().filter(|id| **id == me || !is_late(**id)).count();
-        if !view.leads || 2 * timely > voters.len() {
+        if !view.is_leader || 2 * timely > voters.len() {
             self.slow_checks = self.slow_checks.saturating_sub(1);
             return None;
         }
@@ -75,7 +75,7 @@ impl RaftMembers {
             }
             // A new leader has not heard from a quorum yet.
             let is_new = followed_at.elapsed() < self.round_trip_max() * 4;
-            self.replication.set_lacks_quorum(!is_new && !self.is_led());
+            self.replication.set_lacks_quorum(!is_new && !self.has_recent_leader());
         }
     }
 
@@ -89,12 +89,12 @@ impl RaftMembers {
         loop {
             sleep(CHECK_INTERVAL).await;
             let (committed, view) = (self.engine.log().committed_index(), self.view());
-            let written = view.matched.get(&me).filter(|_| view.leads);
+            let written = view.matched.get(&me).filter(|_| view.is_leader);
             let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
             if written.copied().min(applied).is_none_or(|done| done >= mark.1) {
                 mark = (Instant::now(), committed);
             }
-            if !view.leads || written.copied().unwrap_or(0) >= appended.1 {
+            if !view.is_leader || written.copied().unwrap_or(0) >= appended.1 {
                 appended = (Instant::now(), view.last_log_index);
             }
             let unwritten = (appended.0.elapsed() >= WRITE_MAX).then_some(appended.1);
@@ -105,7 +105,7 @@ impl RaftMembers {
             let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
             // A stalled member cannot remove history, so its size says nothing about the others.
             let needed_bytes = if is_stalled { 0 } else { space.used_bytes };
-            if self.engine.leads()
+            if self.engine.is_leader()
                 && (is_stalled || is_short)
                 && let Some(successor) = self.successor(mark.1, unwritten, needed_bytes).await
             {
@@ -123,7 +123,7 @@ impl RaftMembers {
 
     async fn transfer_leadership(&self, successor: NodeId, reason: &str) {
         tracing::warn!(successor, reason, "transferring leadership");
-        self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
+        self.election.hand_over_to(successor, Instant::now() + HAND_OVER_TIMEOUT).await;
     }
 
     /// Returns the healthy voter with free space that has applied the most, and at least the entry
@@ -158,7 +158,7 @@ mod tests {
     /// Returns the successors that node 1 of five voters chooses within `seconds`.
     fn successors(seconds: u32, alive: &[NodeId], late: &[NodeId]) -> Vec<NodeId> {
         let view = MembershipView {
-            leads: true,
+            is_leader: true,
             voter_sets: vec![(1..=5).collect()],
             alive: alive.iter().copied().collect(),
             matched: [(1, 9), (2, 7), (3, 8), (4, 7), (5, 9)].into(),

@@ -87,8 +87,8 @@ impl RaftMembers {
     }
 
     /// Returns whether this node has recent evidence of a leader.
-    pub(in crate::actors) fn is_led(&self) -> bool {
-        self.election.is_led()
+    pub(in crate::actors) fn has_recent_leader(&self) -> bool {
+        self.election.has_recent_leader()
     }
 
     /// Returns the time since this node last heard from a leader. It is meaningless on the leader.
@@ -102,7 +102,7 @@ impl RaftMembers {
     }
 
     /// Returns the leader's ID and peer address, if another node leads.
-    pub(in crate::actors) fn leader_elsewhere(&self) -> Option<(NodeId, String)> {
+    pub(in crate::actors) fn remote_leader(&self) -> Option<(NodeId, String)> {
         match self.engine.leadership() {
             Leadership::Remote { node_id, addr } => Some((node_id, addr)),
             Leadership::Local | Leadership::Unknown => None,

@@ -30,7 +30,7 @@ use crate::rpc::peer::{Lane, PeerConnection};
 use crate::types::{LogId, NodeId};
 
 /// The timeout for a voter's response.
-const RESPONSE_MAX: Duration = Duration::from_millis(1_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How much longer than usual a response may take before the other voters are queried as well.
 const HEDGE_DELAY: Duration = Duration::from_millis(10);
 
@@ -67,7 +67,7 @@ impl Reads {
         let agrees = |id: NodeId| {
             let peer = others[&id].clone();
             async move {
-                let vote = peer.last_vote(RESPONSE_MAX).await;
+                let vote = peer.last_vote(RESPONSE_TIMEOUT).await;
                 (id, vote.is_ok_and(|vote| vote.is_none_or(|vote| vote.term <= term)))
             }
         };
@@ -217,7 +217,7 @@ mod tests {
             let voter = others[id as usize - 2];
             async move {
                 if let Voter::Silent = voter {
-                    sleep(RESPONSE_MAX).await;
+                    sleep(RESPONSE_TIMEOUT).await;
                 }
                 (id, matches!(voter, Voter::Agrees))
             }

@@ -25,7 +25,7 @@ use crate::rpc::peer::{Lane, PeerCallError};
 use crate::types::{LogId, RequestError};
 
 /// How long one round may wait for a leader and a quorum.
-const ROUND_MAX: Duration = Duration::from_secs(5);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for one attempt within a round, beyond the round trips to the leader and to its
 /// quorum.
 const ATTEMPT_MARGIN: Duration = Duration::from_millis(300);
@@ -79,7 +79,7 @@ impl Reads {
     }
 
     async fn serve_round(&self, waiters: Vec<Waiter>) {
-        let read_at = self.round(Instant::now() + ROUND_MAX).await;
+        let read_at = self.round(Instant::now() + ROUND_TIMEOUT).await;
         for waiter in waiters {
             // The waiter may have reached its deadline and gone.
             let _ = waiter.send(read_at.clone());

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 
 use super::acknowledged::{Acknowledged, AllAcknowledged};
 use super::pacing::paced;
-use super::pipeline::{FAR, Pipeline};
+use super::pipeline::{PIPELINE_ROUND_TRIP_MIN, Pipeline};
 use crate::actors::raft::machine::Snapshot;
 use crate::actors::transfer::{self, Outbox, SendError};
 use crate::consensus::{
@@ -309,7 +309,9 @@ impl PeerNetwork {
         unfold(Some((Pipeline::new(requests), control, true)), move |state| async move {
             let (mut pipeline, control, is_first) = state?;
             let send = |rpc: raft::AppendEntriesRequest<TypeConfig>| {
-                let is_near = control.distance().is_none_or(|distance| distance < stretched(FAR));
+                let is_near = control
+                    .distance()
+                    .is_none_or(|distance| distance < stretched(PIPELINE_ROUND_TRIP_MIN));
                 (rpc.entries.iter().map(entry_bytes).sum(), Box::pin(self.append(rpc, is_near)))
             };
             // On a low-bandwidth link, concurrent appends would only delay each other.
@@ -399,7 +401,8 @@ impl PeerNetwork {
         target.note_consensus_snapshot();
         self.outbox.send(&target, &source, vote, &|_| {}).await?;
         let losses = self.acknowledged.losses();
-        let installed = target.snapshot_install(source.name().digest, transfer::INSTALL_MAX).await;
+        let installed =
+            target.snapshot_install(source.name().digest, transfer::INSTALL_TIMEOUT).await;
         Ok(self.acknowledged.check_no_loss_since(losses).and(installed)?)
     }
 }

@@ -30,7 +30,7 @@ const IN_FLIGHT_MAX: usize = 16;
 const IN_FLIGHT_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 
 /// The round-trip time from which appends are pipelined.
-pub(super) const FAR: Duration = Duration::from_millis(3);
+pub(super) const PIPELINE_ROUND_TRIP_MIN: Duration = Duration::from_millis(3);
 
 /// A stream of requests, and those of them that are in flight.
 pub(super) struct Pipeline<R, F: Future> {
@@ -100,7 +100,9 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
         if self.in_flight.is_empty() {
             return Turn::Now;
         }
-        let Some(distance) = distance.filter(|distance| *distance >= stretched(FAR)) else {
+        let Some(distance) =
+            distance.filter(|distance| *distance >= stretched(PIPELINE_ROUND_TRIP_MIN))
+        else {
             return Turn::AfterAResponse;
         };
         let has_capacity = self.answered
@@ -160,7 +162,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_nearby_follower_has_one_request_in_flight() {
-        for distance in [None, Some(FAR / 2)] {
+        for distance in [None, Some(PIPELINE_ROUND_TRIP_MIN / 2)] {
             let (most, outcomes) = run(50, 1, distance).await;
             assert_eq!((most, outcomes), (1, (0..50).collect()));
         }
@@ -170,7 +172,11 @@ mod tests {
     async fn a_near_follower_is_sent_the_next_request_at_once() {
         let began = Instant::now();
         let mut pipeline = Pipeline::new(stream::iter(0..50));
-        while pipeline.next(|| Some(FAR / 2), |_| (1, std::future::ready(()))).await.is_some() {}
+        while pipeline
+            .next(|| Some(PIPELINE_ROUND_TRIP_MIN / 2), |_| (1, std::future::ready(())))
+            .await
+            .is_some()
+        {}
         assert_eq!(began.elapsed(), Duration::ZERO, "nothing waits for a timer");
     }
 
@@ -189,9 +195,9 @@ mod tests {
     async fn requests_in_flight_stay_within_the_limits() {
         // The responses are much slower than the measured round trip, so only the limits restrain
         // the requests.
-        let (most, _) = run(100, 1, Some(FAR)).await;
+        let (most, _) = run(100, 1, Some(PIPELINE_ROUND_TRIP_MIN)).await;
         assert_eq!(most, IN_FLIGHT_MAX);
-        let (most, _) = run(100, IN_FLIGHT_BYTES_MAX / 2, Some(FAR)).await;
+        let (most, _) = run(100, IN_FLIGHT_BYTES_MAX / 2, Some(PIPELINE_ROUND_TRIP_MIN)).await;
         assert_eq!(most, 2);
     }
 }

@@ -120,12 +120,12 @@ impl Writes {
                 Ok(OperationResponse::DeleteRange(response))
             }
             // A retry gets the original response, which may also be `DeleteStaged`.
-            Ok(OperationResponse::Again(first)) => match *first {
+            Ok(OperationResponse::AlreadyApplied(first)) => match *first {
                 Ok(staged @ OperationResponse::DeleteStaged { .. }) => {
                     let finished = Box::pin(self.finished(Ok(staged), deadline)).await?;
-                    Ok(OperationResponse::Again(Box::new(Ok(finished))))
+                    Ok(OperationResponse::AlreadyApplied(Box::new(Ok(finished))))
                 }
-                other => Ok(OperationResponse::Again(Box::new(other))),
+                other => Ok(OperationResponse::AlreadyApplied(Box::new(other))),
             },
             other => other,
         }

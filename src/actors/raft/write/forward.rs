@@ -152,7 +152,7 @@ impl Writes {
         let follows =
             applied.wait_for(|applied| applied.log_id.is_some_and(|id| id.index >= index));
         let late = Instant::now() + FOLLOW_MAX;
-        let give_up = self.engine.give_up_at(deadline).min(late);
+        let give_up = self.engine.leader_wait_deadline(deadline).min(late);
         if timeout_at(give_up, follows).await.is_err() && give_up == late {
             self.late_for.fetch_max(index, Relaxed);
         }
@@ -163,10 +163,10 @@ fn forwarded(result: Result<AppliedWrite, PeerCallError>) -> Attempt {
     match result {
         Ok(applied) => Attempt::Done(Ok(applied)),
         Err(PeerCallError::Unreachable { reason }) => {
-            Attempt::NotTaken(format!("the leader cannot be reached: {reason}"))
+            Attempt::NotAccepted(format!("the leader cannot be reached: {reason}"))
         }
         Err(PeerCallError::Request(RequestError::Unavailable { reason })) => {
-            Attempt::NotTaken(reason)
+            Attempt::NotAccepted(reason)
         }
         Err(PeerCallError::Request(error)) => Attempt::Done(Err(error)),
         Err(PeerCallError::Lost { reason }) => {

@@ -37,7 +37,7 @@ pub(super) enum Attempt {
     /// The response is known.
     Done(Result<AppliedWrite, RequestError>),
     /// No leader accepted the write, so it is in no log.
-    NotTaken(String),
+    NotAccepted(String),
 }
 
 /// The large writes in flight, by request ID.

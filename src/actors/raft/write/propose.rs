@@ -34,20 +34,20 @@ impl Writes {
         write: &ForwardedWrite,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        let give_up = self.engine.give_up_at(deadline);
+        let give_up = self.engine.leader_wait_deadline(deadline);
         loop {
             let attempt = match self.engine.leadership() {
                 Leadership::Local => self.propose_here(write, deadline).await,
                 Leadership::Remote { node_id, addr } => {
                     self.forward((node_id, addr), write, deadline).await
                 }
-                Leadership::Unknown => Attempt::NotTaken("no leader is known".to_owned()),
+                Leadership::Unknown => Attempt::NotAccepted("no leader is known".to_owned()),
             };
             match attempt {
                 Attempt::Done(result) => {
                     return self.finished(result.map(|applied| applied.response), deadline).await;
                 }
-                Attempt::NotTaken(reason) => self.engine.await_leader(give_up, reason).await?,
+                Attempt::NotAccepted(reason) => self.engine.await_leader(give_up, reason).await?,
             }
         }
     }
@@ -62,7 +62,7 @@ impl Writes {
         self.engine.trust().check_serves()?;
         match self.propose_here(&write, deadline).await {
             Attempt::Done(result) => result,
-            Attempt::NotTaken(reason) => Err(RequestError::Unavailable { reason }),
+            Attempt::NotAccepted(reason) => Err(RequestError::Unavailable { reason }),
         }
     }
 
@@ -79,19 +79,19 @@ impl Writes {
         };
         match self.await_space(&write.operation, deadline).await {
             Ok(()) => {}
-            Err(RequestError::Unavailable { reason }) => return Attempt::NotTaken(reason),
+            Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
             Err(refusal) => return Attempt::Done(Err(refusal)),
         }
         let command = match self.scanned(&write.operation, format, deadline).await {
             Ok(operation) => self.command(write, operation).encode_in(format),
-            Err(RequestError::Unavailable { reason }) => return Attempt::NotTaken(reason),
+            Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
             Err(refusal) => return Attempt::Done(Err(refusal)),
         };
         let bytes = command.len();
         let pending = self.proposals.begin(bytes);
         let may_take_long = write.operation.may_take_long();
         let Some(outcome) = self.queue.push(command, may_take_long) else {
-            return Attempt::NotTaken("consensus is not accepting writes".to_owned());
+            return Attempt::NotAccepted("consensus is not accepting writes".to_owned());
         };
         let written = committed(outcome, pending);
         let began = clock::monotonic();
@@ -192,7 +192,7 @@ pub(super) fn unknown(reason: &str) -> Attempt {
 fn refused(error: &ClientWriteError<TypeConfig>) -> Attempt {
     match error {
         ClientWriteError::ForwardToLeader(_) => {
-            Attempt::NotTaken("this node is not the leader".to_owned())
+            Attempt::NotAccepted("this node is not the leader".to_owned())
         }
         ClientWriteError::LogEntryDiscarded(_) => {
             unknown("leadership changed while the write was in flight")

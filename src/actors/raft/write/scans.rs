@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
 use crate::failpoint::crash_point;
-use crate::machine::{self, ApplyLimits, Rules, StateView as _};
+use crate::machine::{self, ApplyLimits, RequestRules, StateView as _};
 use crate::runtime::blocking;
 use crate::storage::{StateStore, StorageError};
 use crate::types::command_format::COMMAND_FORMAT_4;
@@ -48,7 +48,7 @@ impl LongScans {
         &self,
         state: &StateStore,
         request: &TxnRequest,
-        rules: Rules,
+        rules: RequestRules,
     ) -> Result<Option<Scanned>, StorageError> {
         let scan = |limits: ApplyLimits| {
             let (state, request) = (state.clone(), request.clone());
@@ -106,9 +106,12 @@ impl Writes {
         else {
             return Ok(operation.clone());
         };
-        let scan =
-            Box::pin(self.scans.scan(self.engine.state(), request, Rules::of_format(format)));
-        let Ok(scanned) = timeout_at(self.engine.give_up_at(deadline), scan).await else {
+        let scan = Box::pin(self.scans.scan(
+            self.engine.state(),
+            request,
+            RequestRules::of_format(format),
+        ));
+        let Ok(scanned) = timeout_at(self.engine.leader_wait_deadline(deadline), scan).await else {
             let reason = "the ranges of the transaction are still being read".to_owned();
             return Err(RequestError::Unavailable { reason });
         };

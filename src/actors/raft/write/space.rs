@@ -58,7 +58,7 @@ impl Writes {
                     false
                 });
             let others =
-                if self.engine.leads() { self.members.statuses().await } else { Vec::new() };
+                if self.engine.is_leader() { self.members.statuses().await } else { Vec::new() };
             self.note_limits(&others);
             let waits = self.shortage().is_some_and(|(_, since)| since.elapsed() < WAIT_MAX);
             let is_writing =
@@ -84,7 +84,7 @@ impl Writes {
         let strictest = budget::strictest(&peers, self.members.view().voters().len());
         let state = self.engine.state();
         // A leader that is short of space transfers leadership if there is another voter.
-        let stays = self.engine.leads() && !peers.iter().any(|peer| peer.is_voter);
+        let stays = self.engine.is_leader() && !peers.iter().any(|peer| peer.is_voter);
         let own = stays.then(|| state.space(0).budget.limit);
         let behind = peers.iter().filter(|_| state.was_snapshot_refused());
         let limits = strictest.iter().chain(behind).map(|peer| peer.space.limit_bytes);
@@ -105,7 +105,7 @@ impl Writes {
         let space = self.engine.state().space(0);
         let (used_bytes, is_full) = (space.used_bytes, space.used_bytes >= space.budget.capacity);
         let limit_bytes = if is_full { space.budget.capacity } else { space.budget.limit };
-        let refusing = self.engine.leads().then(|| self.shortage()).flatten();
+        let refusing = self.engine.is_leader().then(|| self.shortage()).flatten();
         refusing.map_or(SpaceUse { used_bytes, limit_bytes, is_full }, |((_, space), _)| space)
     }
 
@@ -127,8 +127,8 @@ impl Writes {
                 let SpaceUse { used_bytes, limit_bytes, .. } = space;
                 return Err(RequestError::NoSpace { node_id, used_bytes, limit_bytes });
             }
-            if Instant::now() + WAIT_POLL >= self.engine.give_up_at(deadline)
-                || !self.engine.leads()
+            if Instant::now() + WAIT_POLL >= self.engine.leader_wait_deadline(deadline)
+                || !self.engine.is_leader()
             {
                 return Err(RequestError::Unavailable {
                     reason: format!("member {node_id} is low on disk space"),

@@ -50,7 +50,7 @@ pub(in crate::cli) struct EtcdArguments {
 
 impl EtcdArguments {
     /// Returns whether anything is to be imported from etcd.
-    pub(in crate::cli) fn are_given(&self) -> bool {
+    pub(in crate::cli) fn has_source(&self) -> bool {
         !self.from_etcd.is_empty() || self.from_etcd_snapshot.is_some() || self.abandon
     }
 }

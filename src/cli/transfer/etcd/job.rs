@@ -7,7 +7,7 @@ use serde::Serialize;
 use tokio::sync::OnceCell;
 
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Terminal;
 use crate::client::{Client, Error, Failure};
 use crate::types::KeyRange;
@@ -24,7 +24,7 @@ const LONG_STEP_ATTEMPTS: usize = 3;
 
 /// One import from etcd.
 pub(super) struct Job<'a> {
-    pub(super) global: &'a Global,
+    pub(super) global: &'a GlobalOptions,
     pub(super) terminal: &'a mut Terminal,
     pub(super) client: Client,
     /// The command format that the cluster writes, once it is known.
@@ -90,7 +90,7 @@ impl Job<'_> {
     }
 
     /// Reports items that exceed a limit of the target.
-    pub(super) fn list_unfit(
+    pub(super) fn report_over_limit(
         &mut self,
         reasons: impl IntoIterator<Item = String>,
     ) -> Result<(), CommandError> {
@@ -114,7 +114,7 @@ impl Job<'_> {
         let remedy = "raise storage.quota_bytes, or free space on the disk";
         if need > limit {
             let reason = format!("the keys need at least {need}, and the store's limit is {limit}");
-            self.list_unfit([format!("{reason}; {remedy}")])?;
+            self.report_over_limit([format!("{reason}; {remedy}")])?;
         } else if used + need + ByteSize(bytes / 2) > limit {
             self.terminal.warn(&format!(
                 "the keys may not fit: they need at least {need}, and {used} of the store's \

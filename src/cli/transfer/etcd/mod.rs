@@ -32,10 +32,10 @@ use std::time::Duration;
 
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
+use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Terminal;
 use crate::etcd::database::fit;
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::types::KeyRange;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::Step;
@@ -54,7 +54,7 @@ enum ImportSource {
 }
 
 pub(in crate::cli) async fn run(
-    global: &Global,
+    global: &GlobalOptions,
     arguments: EtcdArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -139,7 +139,8 @@ async fn import(
         "the import is not exact: {reason}. Keys get new revisions and versions, which breaks \
          Kubernetes and the order of locks and elections"
     ));
-    let rules = if is_old { Rules::of_format(COMMAND_FORMAT_FIRST) } else { Rules::DEFAULT };
+    let rules =
+        if is_old { RequestRules::of_format(COMMAND_FORMAT_FIRST) } else { RequestRules::DEFAULT };
     match (&mut etcd, saved) {
         (Some((etcd, feed)), _) => Box::pin(plain::import_live(job, etcd, feed, rules)).await,
         (None, Some(saved)) => Box::pin(plain::import_file(job, &saved, rules)).await,

@@ -17,14 +17,14 @@ use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
 use crate::client::{Error, Failure};
 use crate::etcd::database::read::Accounts;
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::types::KeyRange;
 use crate::types::access::ROOT;
 
 pub(super) async fn import_file(
     job: &mut Job<'_>,
     saved: &EtcdDatabase,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<(), CommandError> {
     job.summary.etcd_revision = saved.contents.revision;
     let (grants, leases) = (grants::of_caller(&job.client).await?, &saved.contents.leases);
@@ -34,11 +34,11 @@ pub(super) async fn import_file(
             pairs += 1;
             bytes += u64::from(fit::stored_bytes(&pair.key, &pair.value));
             let fits = fit::plain_pair(&pair, rules, grants.as_ref());
-            job.list_unfit(fits.and_then(|()| fit::exact_pair(&pair, leases)).err())?;
+            job.report_over_limit(fits.and_then(|()| fit::exact_pair(&pair, leases)).err())?;
         }
     }
     job.check_space(bytes).await?;
-    job.list_unfit(fit::leases(leases, rules))?;
+    job.report_over_limit(fit::leases(leases, rules))?;
     let accounts = Some(saved.contents.accounts.clone()).filter(|accounts| accounts.is_enabled);
     let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
     let Some(accounts) = finish_preflight(job, accounts, rules, counts).await? else {
@@ -63,7 +63,7 @@ pub(super) async fn import_live(
     job: &mut Job<'_>,
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
-    rules: Rules,
+    rules: RequestRules,
 ) -> Result<(), CommandError> {
     let (grants, revision) = (grants::of_caller(&job.client).await?, etcd.revision().await?);
     let (mut pairs, mut bytes, mut pages) = (0, 0, Pages::new(&job.range, revision));
@@ -72,7 +72,7 @@ pub(super) async fn import_live(
         let sizes = page.pairs.iter().map(|pair| fit::stored_bytes(&pair.key, &pair.value));
         bytes += sizes.map(u64::from).sum::<u64>();
         let fits = |pair| fit::plain_pair(&pair::of_etcd(pair), rules, grants.as_ref()).err();
-        job.list_unfit(page.pairs.into_iter().filter_map(fits))?;
+        job.report_over_limit(page.pairs.into_iter().filter_map(fits))?;
     }
     job.check_space(bytes).await?;
     let accounts = super::accounts::fetch(etcd).await?;
@@ -136,7 +136,7 @@ async fn copy_changes(
 async fn finish_preflight(
     job: &mut Job<'_>,
     accounts: Option<Accounts>,
-    rules: Rules,
+    rules: RequestRules,
     counts: Summary,
 ) -> Result<Option<Accounts>, CommandError> {
     let mut accounts = accounts.unwrap_or_default();
@@ -144,7 +144,7 @@ async fn finish_preflight(
     if !access::can_be_imported(job, &accounts).await? {
         accounts = Accounts::default();
     }
-    job.list_unfit(fit::accounts(&accounts, rules))?;
+    job.report_over_limit(fit::accounts(&accounts, rules))?;
     let (users, roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
     if users > 0 {
         job.terminal.warn(

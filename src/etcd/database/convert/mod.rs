@@ -23,7 +23,7 @@ use super::read::{Accounts, Backend, Member, ReadError, Wal, auth, visit_changes
 use crate::actors::Keyring;
 use crate::auth::{ClusterKey, SecretKey};
 use crate::entropy;
-use crate::machine::{Change, Rules};
+use crate::machine::{Change, RequestRules};
 use crate::storage::{DataDir, FatalSink, NoHooks, StateOptions, StateStore, StorageError};
 use crate::types::access::{AccessEdit, ROOT, Role, User};
 use crate::types::command_format::COMMAND_FORMAT_VERSION;
@@ -222,7 +222,7 @@ impl Converter {
 
     fn add_leases(&mut self, leased: HashMap<Bytes, LeaseId>) -> Result<(), ConvertError> {
         let leases = mem::take(&mut self.backend.leases);
-        self.list(fit::leases(&leases, Rules::DEFAULT));
+        self.list(fit::leases(&leases, RequestRules::DEFAULT));
         let mut changes: Vec<_> = leases.iter().map(|(id, ttl)| grant(*id, *ttl)).collect();
         for (key, lease) in leased {
             self.list(
@@ -240,7 +240,7 @@ impl Converter {
     fn add_accounts(&mut self, key: &ClusterKey) -> Result<(), ConvertError> {
         let (mut accounts, keyring) =
             (Accounts::of(&self.backend.auth), Keyring::offline(key.clone()));
-        self.list(fit::accounts(&accounts, Rules::DEFAULT));
+        self.list(fit::accounts(&accounts, RequestRules::DEFAULT));
         accounts.users.entry(ROOT.to_owned()).or_default().roles.insert(ROOT.to_owned());
         let random = &mut entropy::source();
         let mut edits = vec![

@@ -75,7 +75,7 @@ async fn a_peer_with_an_unexpected_identity_is_refused() {
         ),
         (
             PeerHello { expected_node_id: 3, ..peer_hello() },
-            Refusal::NotThatNode { expected: 3, actual: 1 },
+            Refusal::WrongNode { expected: 3, actual: 1 },
         ),
     ];
     for (hello, refusal) in cases {

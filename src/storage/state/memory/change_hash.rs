@@ -105,8 +105,8 @@ fn kind(change: &Change) -> u8 {
         Change::WriteTombstone { .. } => 10,
         Change::AdvanceDelete { .. } => 11,
         Change::FinishDelete { .. } => 12,
-        Change::RefuseBegun { .. } => 13,
-        Change::RefuseDated { .. } => 14,
+        Change::SetSessionCutoff { .. } => 13,
+        Change::SetSignatureCutoff { .. } => 14,
         Change::RecordSignature { .. } => 15,
         Change::ForgetSignature(_) => 16,
         Change::SetLease { .. } => 17,
@@ -147,8 +147,8 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
             let KeptResponse { fingerprint, response } = response;
             put_postcard(buffer, &(begins, fingerprint, response));
         }
-        Change::RefuseBegun { before_ms } => put_numbers(buffer, &[*before_ms]),
-        Change::RefuseDated { through_seconds } => put_numbers(buffer, &[*through_seconds]),
+        Change::SetSessionCutoff { before_ms } => put_numbers(buffer, &[*before_ms]),
+        Change::SetSignatureCutoff { through_seconds } => put_numbers(buffer, &[*through_seconds]),
         Change::RecordSignature { key, kept: KeptSignature { owner, kept_until_ms, response } } => {
             put_postcard(buffer, &(key, owner, kept_until_ms, response));
         }
@@ -324,8 +324,8 @@ mod tests {
                     },
                 },
             },
-            Change::RefuseBegun { before_ms: 8 },
-            Change::RefuseDated { through_seconds: 9 },
+            Change::SetSessionCutoff { before_ms: 8 },
+            Change::SetSignatureCutoff { through_seconds: 9 },
             Change::RecordSignature {
                 key: SignatureKey { dated_seconds: 9, signature: [7; 32] },
                 kept: KeptSignature {

@@ -144,8 +144,8 @@ impl Contents {
                 0
             }
             Change::SetRevision(_)
-            | Change::RefuseBegun { .. }
-            | Change::RefuseDated { .. }
+            | Change::SetSessionCutoff { .. }
+            | Change::SetSignatureCutoff { .. }
             | Change::StageDelete(_)
             | Change::AdvanceDelete { .. }
             | Change::FinishDelete { .. } => 0,

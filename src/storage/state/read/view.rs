@@ -63,7 +63,7 @@ pub struct View {
 impl View {
     /// Makes compacted revisions readable again, back to `revision`, as far as they are still
     /// stored.
-    pub fn reach_back(&mut self, revision: u64) -> Result<(), StorageError> {
+    pub fn expose_compacted(&mut self, revision: u64) -> Result<(), StorageError> {
         if revision < self.compact_revision {
             let removed = self.reader.tables().meta(self.reader.txn())?.compaction.target;
             self.compact_revision = self.compact_revision.min(revision.max(removed));
@@ -73,7 +73,7 @@ impl View {
 
     /// Shows the keys as they were at `revision`, if that is still stored. Returns whether it is.
     pub fn rewind(&mut self, revision: u64) -> Result<bool, StorageError> {
-        self.reach_back(revision)?;
+        self.expose_compacted(revision)?;
         let is_stored = (self.compact_revision..=self.revision).contains(&revision);
         if is_stored {
             self.revision = revision;

@@ -1,7 +1,7 @@
 //! Delays the removal of compacted history for readers that began before the compaction.
 //!
 //! A pin is only a request. What a reader may read is decided by its own view
-//! ([`View::reach_back`](crate::storage::state::View::reach_back)).
+//! ([`View::expose_compacted`](crate::storage::state::View::expose_compacted)).
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
-use crate::runtime::side_by_side;
+use crate::runtime::run_in_parallel;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::migrate::records;
@@ -39,7 +39,7 @@ pub(crate) fn fill(
         })
     };
     let sync = move || commits.iter().try_for_each(|()| tables.environment().sync());
-    let (filled, synced) = side_by_side(THREAD_NAME, append_all, sync)
+    let (filled, synced) = run_in_parallel(THREAD_NAME, append_all, sync)
         .map_err(|source| StorageError::Thread { name: THREAD_NAME, source })?;
     filled.and(synced)
 }

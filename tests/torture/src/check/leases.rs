@@ -36,7 +36,7 @@ impl End {
     fn new(evidence: &Evidence, timeline: &Timeline, lease: &Lease) -> Self {
         let gone = lease.renewals.iter().find(|renewal| renewal.outcome == Renewed::Gone);
         let mut end =
-            Self { lower_bound: 0, upper_bound: gone.map_or(OPEN, |renewal| renewal.ret) };
+            Self { lower_bound: 0, upper_bound: gone.map_or(OPEN, |renewal| renewal.returned_at) };
         let changes = evidence.replay.keys.get(&lease.key).filter(|_| evidence.replay.complete);
         if let Some(changes) = changes {
             let went = changes.iter().find(|change| change.1.is_none());
@@ -114,10 +114,11 @@ fn late_by(lease: &Lease, end: &End, clocks: &Clocks, timeline: &Timeline) -> Op
     }
     let renewals = lease.renewals.iter().skip(1).filter(|r| r.outcome != Renewed::Gone);
     let lasts = renewals.map(|renewal| {
-        let once = renewal.outcome == Renewed::Extended && renewal.ret - renewal.call < ATTEMPT;
-        renewal.ret + if once { 0 } else { STRAY_MAX }
+        let once =
+            renewal.outcome == Renewed::Extended && renewal.returned_at - renewal.call < ATTEMPT;
+        renewal.returned_at + if once { 0 } else { STRAY_MAX }
     });
-    let renewed = lasts.max().unwrap_or(0).max(lease.renewals[0].ret);
+    let renewed = lasts.max().unwrap_or(0).max(lease.renewals[0].returned_at);
     let (changes, without_leader) = timeline.outages(renewed, end.lower_bound);
     let moves = clocks.moves.iter().filter(|at| (renewed..end.lower_bound).contains(*at)).count();
     let lived = end.lower_bound.checked_sub(renewed + without_leader)? as f64 * clocks.slowest;
@@ -147,12 +148,12 @@ mod tests {
             let key = if call == GRANTED { leased } else { names.key("c/1") };
             let (value, _) = names.new_value("");
             let op = Op::new(1, Workload::Lease, Kind::Write, call);
-            let (ret, puts, outcome) = (call + 1_000, vec![(key, value)], Outcome::Ok);
+            let (returned_at, puts, outcome) = (call + 1_000, vec![(key, value)], Outcome::Ok);
             if call == end && end > 0 {
                 replay.add(leased, revision, None);
                 continue;
             }
-            history.push(Op { ret, revision, puts, outcome, ..op });
+            history.push(Op { returned_at, revision, puts, outcome, ..op });
             let version = 1 + replay.keys.get(&key).map_or(0, |changes| changes.len() as u64);
             let seen = Seen { value, mod_revision: revision, version, create_revision: 2 };
             replay.add(key, revision, Some(seen));
@@ -163,7 +164,7 @@ mod tests {
     }
 
     fn renewal(call: u64, outcome: Renewed) -> Renewal {
-        Renewal { call, ret: call + 1_000, outcome }
+        Renewal { call, returned_at: call + 1_000, outcome }
     }
 
     #[test]

@@ -73,7 +73,7 @@ fn taken_in_turn(
     report: &mut Report,
 ) {
     for turn in earlier(evidence, turns, op.puts[0].0, op.revision) {
-        if timeline.lower_bound(turn.end) > op.ret {
+        if timeline.lower_bound(turn.end) > op.returned_at {
             let text = format!("{} while {} had it", evidence.describe(op), turn.token);
             report.violation("lock-held-by-two", text);
         }
@@ -137,8 +137,8 @@ mod tests {
         fn put(&mut self, key: Key, revision: u64, payload: &str, compares: Vec<(Key, u64)>) {
             let (value, _) = self.names.new_value(payload);
             let op = Op::new(1, Workload::Lock, Kind::Write, revision * 10);
-            let (ret, puts, outcome) = (op.call + 5, vec![(key, value)], Outcome::Ok);
-            self.history.push(Op { ret, revision, puts, compares, outcome, ..op });
+            let (returned_at, puts, outcome) = (op.call + 5, vec![(key, value)], Outcome::Ok);
+            self.history.push(Op { returned_at, revision, puts, compares, outcome, ..op });
             let seen = Seen { value, mod_revision: revision, version: 0, create_revision: 0 };
             self.replay.add(key, revision, Some(seen));
             self.replay.last = self.replay.last.max(revision);
@@ -148,7 +148,7 @@ mod tests {
         fn take(&mut self, token: u64, returned: u64) -> Key {
             let key = self.names.key(&format!("k/0/{token}"));
             self.put(key, token, "", vec![]);
-            self.history.last_mut().expect("just put").ret = returned * 10 + 5;
+            self.history.last_mut().expect("just put").returned_at = returned * 10 + 5;
             key
         }
 

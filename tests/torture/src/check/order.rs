@@ -10,14 +10,15 @@ use crate::history::{Kind, NO_PROCESS, OPEN, Outcome};
 /// was called. The revision of a write must be strictly greater.
 pub fn real_time(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
     let history = evidence.history;
-    let mut by_return: Vec<&Placed> = placed.iter().filter(|p| history[p.op].ret != OPEN).collect();
-    by_return.sort_by_key(|p| history[p.op].ret);
+    let mut by_return: Vec<&Placed> =
+        placed.iter().filter(|p| history[p.op].returned_at != OPEN).collect();
+    by_return.sort_by_key(|p| history[p.op].returned_at);
     let mut by_call: Vec<&Placed> = placed.iter().collect();
     by_call.sort_by_key(|p| history[p.op].call);
     let mut returned = by_return.into_iter().peekable();
     let mut top: Option<&Placed> = None;
     for p in by_call {
-        while let Some(r) = returned.next_if(|r| history[r.op].ret < history[p.op].call) {
+        while let Some(r) = returned.next_if(|r| history[r.op].returned_at < history[p.op].call) {
             if top.is_none_or(|t| r.revision > t.revision) {
                 top = Some(r);
             }
@@ -52,7 +53,7 @@ pub fn future(evidence: &Evidence, placed: &[Placed], report: &mut Report) {
     }
     for op in history.iter().filter(|op| op.outcome == Outcome::Ok && op.kind != Kind::Historic) {
         let seen = writes.partition_point(|(revision, _)| *revision <= op.revision);
-        if seen > 0 && writes[seen - 1].1 > op.ret {
+        if seen > 0 && writes[seen - 1].1 > op.returned_at {
             report.violation("seen-before-asked-for", evidence.describe(op));
         }
     }
@@ -72,7 +73,7 @@ pub fn serializable_reads(evidence: &Evidence, report: &mut Report) {
         }
     }
     for list in by_slot.values_mut() {
-        list.sort_by_key(|i| history[*i].ret);
+        list.sort_by_key(|i| history[*i].returned_at);
         let mut top = (0, 0);
         for op in list.iter().map(|i| &history[*i]) {
             if op.revision >= top.0 {
@@ -85,12 +86,12 @@ pub fn serializable_reads(evidence: &Evidence, report: &mut Report) {
     }
     for ((pin, _), mut calls) in by_process {
         let mut returns = calls.clone();
-        returns.sort_by_key(|i| history[*i].ret);
+        returns.sort_by_key(|i| history[*i].returned_at);
         calls.sort_by_key(|i| history[*i].call);
         let mut returned = returns.into_iter().peekable();
         let mut top = 0;
         for i in calls {
-            while let Some(r) = returned.next_if(|r| history[*r].ret < history[i].call) {
+            while let Some(r) = returned.next_if(|r| history[*r].returned_at < history[i].call) {
                 top = top.max(history[r].revision);
             }
             if history[i].revision < top {

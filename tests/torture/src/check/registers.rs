@@ -86,8 +86,8 @@ fn events(history: &[Op]) -> HashMap<Key, Vec<Event>> {
     let mut by_key: HashMap<Key, Vec<Event>> = HashMap::new();
     for (i, op) in history.iter().enumerate() {
         let mut push = |key: Key, step: RegisterOp| {
-            let ret = if op.outcome == Outcome::Unknown { OPEN } else { op.ret };
-            by_key.entry(key).or_default().push(Event { call: op.call, ret, step, op: i });
+            let returned_at = if op.outcome == Outcome::Unknown { OPEN } else { op.returned_at };
+            by_key.entry(key).or_default().push(Event { call: op.call, returned_at, step, op: i });
         };
         if op.client == FIRST_CLIENT && op.workload == Workload::Set {
             // The initial data.

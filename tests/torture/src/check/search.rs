@@ -30,7 +30,7 @@ pub enum RegisterOp {
 #[derive(Clone, Debug)]
 pub struct Event {
     pub call: u64,
-    pub ret: u64,
+    pub returned_at: u64,
     pub step: RegisterOp,
     /// The index of its operation in the history.
     pub op: usize,
@@ -51,14 +51,14 @@ fn apply(state: Value, step: RegisterOp) -> Option<Value> {
 /// Returns the last events of the shortest prefix, by return time, that is not linearizable.
 pub fn shrink(events: &[Event]) -> Vec<Event> {
     let mut sorted = events.to_vec();
-    sorted.sort_by_key(|event| event.ret);
+    sorted.sort_by_key(|event| event.returned_at);
     let (mut low, mut high) = (1, sorted.len());
     while low < high {
         let middle = (low + high) / 2;
-        let cut = prefix(&sorted, sorted[middle - 1].ret);
+        let cut = prefix(&sorted, sorted[middle - 1].returned_at);
         if linearizable(&cut) == Some(false) { high = middle } else { low = middle + 1 }
     }
-    let mut shortest = prefix(&sorted, sorted[low - 1].ret);
+    let mut shortest = prefix(&sorted, sorted[low - 1].returned_at);
     shortest.sort_by_key(|event| event.call);
     let skip = shortest.len().saturating_sub(SHOWN_MAX);
     shortest.split_off(skip)
@@ -69,8 +69,8 @@ fn prefix(events: &[Event], end: u64) -> Vec<Event> {
     let mut known = vec![];
     for event in events.iter().filter(|event| event.call <= end) {
         let mut event = event.clone();
-        if event.ret > end {
-            event.ret = OPEN;
+        if event.returned_at > end {
+            event.returned_at = OPEN;
             event.step = match event.step {
                 // A pending read constrains nothing.
                 RegisterOp::Read(_) | RegisterOp::CasFailed(..) => continue,
@@ -99,7 +99,7 @@ impl Timeline {
         let mut points = vec![];
         for (i, event) in events.iter().enumerate() {
             points.push((event.call, false, i));
-            points.push((event.ret, true, i));
+            points.push((event.returned_at, true, i));
         }
         points.sort_by_key(|(time, is_return, _)| (*time, *is_return));
         let head = points.len();
@@ -153,7 +153,7 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
     let mut seen: HashSet<(Vec<u64>, Value)> = HashSet::new();
     let mut stack: Vec<(usize, Value)> = vec![];
     let mut state: Value = 0;
-    let mut left = events.iter().filter(|event| event.ret != OPEN).count();
+    let mut left = events.iter().filter(|event| event.returned_at != OPEN).count();
     let mut at = timeline.first();
     for _ in 0..STEPS_MAX {
         if left == 0 {
@@ -168,7 +168,7 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
             let i = timeline.points[point].2;
             state = before;
             done[i / 64] &= !(1 << (i % 64));
-            left += usize::from(events[i].ret != OPEN);
+            left += usize::from(events[i].returned_at != OPEN);
             timeline.relink(timeline.return_of[i]);
             timeline.relink(point);
             at = timeline.next[point];
@@ -179,7 +179,7 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
             if seen.insert((done.clone(), new)) {
                 stack.push((at, state));
                 state = new;
-                left -= usize::from(events[i].ret != OPEN);
+                left -= usize::from(events[i].returned_at != OPEN);
                 timeline.unlink(at);
                 timeline.unlink(timeline.return_of[i]);
                 at = timeline.first();
@@ -196,15 +196,15 @@ pub fn linearizable(events: &[Event]) -> Option<bool> {
 mod tests {
     use super::*;
 
-    fn event(call: u64, ret: u64, step: RegisterOp) -> Event {
-        Event { call, ret, step, op: 0 }
+    fn event(call: u64, returned_at: u64, step: RegisterOp) -> Event {
+        Event { call, returned_at, step, op: 0 }
     }
 
     #[test]
     fn known_histories_are_classified_correctly() {
-        let put = |call, ret, value| event(call, ret, RegisterOp::Put(value));
-        let read = |call, ret, value| event(call, ret, RegisterOp::Read(value));
-        let cas = |call, ret, from, to| event(call, ret, RegisterOp::Cas(from, to));
+        let put = |call, returned_at, value| event(call, returned_at, RegisterOp::Put(value));
+        let read = |call, returned_at, value| event(call, returned_at, RegisterOp::Read(value));
+        let cas = |call, returned_at, from, to| event(call, returned_at, RegisterOp::Cas(from, to));
         let right = [
             vec![put(0, 10, 1), read(11, 12, 1)],
             vec![put(0, 10, 1), read(5, 6, 0), read(7, 8, 1)],

@@ -31,14 +31,16 @@ impl Timeline {
             latest = latest.max(*call);
             *call = latest;
         }
-        let mut returns: Vec<(u64, u64)> = ops.iter().map(|op| (op.revision, op.ret)).collect();
+        let mut returns: Vec<(u64, u64)> =
+            ops.iter().map(|op| (op.revision, op.returned_at)).collect();
         returns.sort_unstable();
         let mut earliest = OPEN;
-        for (_, ret) in returns.iter_mut().rev() {
-            earliest = earliest.min(*ret);
-            *ret = earliest;
+        for (_, returned_at) in returns.iter_mut().rev() {
+            earliest = earliest.min(*returned_at);
+            *returned_at = earliest;
         }
-        let mut written: Vec<u64> = ops.iter().filter(|op| op.changed()).map(|op| op.ret).collect();
+        let mut written: Vec<u64> =
+            ops.iter().filter(|op| op.changed()).map(|op| op.returned_at).collect();
         written.sort_unstable();
         let gaps = written.windows(2).map(|pair| (pair[0], pair[1]));
         let gaps = gaps.filter(|(from, to)| to - from >= GAP_MIN).collect();
@@ -55,7 +57,7 @@ impl Timeline {
     /// it.
     pub fn upper_bound(&self, revision: u64) -> u64 {
         let later = self.returns.partition_point(|(at, _)| *at < revision);
-        self.returns.get(later).map_or(OPEN, |(_, ret)| *ret)
+        self.returns.get(later).map_or(OPEN, |(_, returned_at)| *returned_at)
     }
 
     /// Returns the number of possible leader changes between two times, and the total time in which
@@ -75,9 +77,9 @@ mod tests {
     use super::*;
     use crate::history::Workload;
 
-    fn op(call: u64, ret: u64, revision: u64) -> Op {
+    fn op(call: u64, returned_at: u64, revision: u64) -> Op {
         let op = Op::new(1, Workload::Register, Kind::Write, call);
-        Op { ret, revision, outcome: Outcome::Ok, puts: vec![(1, 1)], ..op }
+        Op { returned_at, revision, outcome: Outcome::Ok, puts: vec![(1, 1)], ..op }
     }
 
     #[test]

@@ -73,9 +73,9 @@ impl Cluster {
     /// Sets the rate of a node's clocks. 1.0 is real time.
     pub fn set_clock_rate(&mut self, slot: usize, rate: f64) {
         if let Some(clock) = &mut self.clocks[slot] {
-            let noted = &mut self.world.leases.lock().unwrap().clocks;
-            noted.slowest = noted.slowest.min(rate);
-            noted.fastest = noted.fastest.max(rate);
+            let recorded = &mut self.world.leases.lock().unwrap().clocks;
+            recorded.slowest = recorded.slowest.min(rate);
+            recorded.fastest = recorded.fastest.max(rate);
             clock.change(rate, 0);
         }
     }

@@ -101,7 +101,7 @@ impl Cluster {
             // Copy the device at once, before the kernel writes back more dirty pages.
             let disk = self.disk_root(*slot).display().to_string();
             if let Err(error) = shell(&format!("cp --sparse=always {disk}.img {disk}.cut")) {
-                self.surprise(error);
+                self.record_failure(error);
             }
         }
         for slot in victims {
@@ -122,7 +122,7 @@ impl Cluster {
             "umount {disk} && mv {disk}.cut {disk}.img && mount -o loop {disk}.img {disk}"
         ));
         if let Err(error) = swapped {
-            self.surprise(error);
+            self.record_failure(error);
         }
     }
 }

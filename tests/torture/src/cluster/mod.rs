@@ -26,7 +26,7 @@ use crate::world::SharedWorld;
 use clocks::Clock;
 
 pub use disks::Hang;
-pub use processes::{End, REFUSALS};
+pub use processes::{DOCUMENTED_EXIT_CODES, ExitOutcome};
 pub use unsynced::Loss;
 
 /// The variable that enables a planted bug (see `src/failpoint/planted.rs` in the main crate).
@@ -113,14 +113,14 @@ pub struct Slot {
     /// The number of nodes that have joined in this slot.
     pub generation: u32,
     /// Whether a node should be running here.
-    pub wanted: bool,
+    pub should_run: bool,
     pub down_since: Option<Instant>,
     pub disk: Disk,
     /// A description of the injected damage, if any. A damaged node may exit with a documented
     /// error.
     pub damaged: Option<String>,
     /// The number of such exits since the damage.
-    pub refusals: u32,
+    pub expected_exits: u32,
     /// The binary that its node runs.
     pub bin: PathBuf,
 }
@@ -139,7 +139,7 @@ pub struct Cluster {
     /// The start time of each fault. Recovery times are measured from these.
     pub faults: Vec<u64>,
     /// Failures that no injected fault explains.
-    pub surprises: Vec<String>,
+    pub unexpected_failures: Vec<String>,
     /// How processes and requests ended, for the summary.
     pub endings: Vec<String>,
     pub credentials: Credentials,
@@ -198,7 +198,7 @@ impl Cluster {
             world,
             events: vec![],
             faults: vec![],
-            surprises: vec![],
+            unexpected_failures: vec![],
             endings: vec![],
             credentials,
             admin: None,
@@ -229,11 +229,11 @@ impl Cluster {
             join: None,
             generation: 0,
             bin: bin.to_owned(),
-            wanted: slot < machines.initial_members,
+            should_run: slot < machines.initial_members,
             down_since: None,
             disk: machines.disk,
             damaged: None,
-            refusals: 0,
+            expected_exits: 0,
         });
         if machines.disk == Disk::FileSystem {
             self.make_file_system(slot, machines.disk_mib)?;
@@ -276,14 +276,14 @@ impl Cluster {
     }
 
     /// Records a failure that no injected fault explains.
-    pub fn surprise(&mut self, what: impl Into<String>) {
+    pub fn record_failure(&mut self, what: impl Into<String>) {
         let what = what.into();
         self.log_event(what.clone());
-        self.surprises.push(what);
+        self.unexpected_failures.push(what);
     }
 
     /// Records an outcome for the summary, in the form `what:how:duration`.
-    pub fn ended(&mut self, what: impl Into<String>) {
+    pub fn record_outcome(&mut self, what: impl Into<String>) {
         self.endings.push(what.into());
     }
 
@@ -330,7 +330,7 @@ impl Cluster {
         self.supervise();
         self.stop_all();
         self.unmount_all();
-        let mut findings = std::mem::take(&mut self.surprises);
+        let mut findings = std::mem::take(&mut self.unexpected_failures);
         findings.extend(self.log_summary().panics);
         for finding in &findings {
             println!("    {finding}");
@@ -357,7 +357,7 @@ impl Cluster {
             if self.slots[slot].frozen {
                 self.thaw(slot);
             }
-            if self.slots[slot].wanted && self.slots[slot].child.is_none() {
+            if self.slots[slot].should_run && self.slots[slot].child.is_none() {
                 self.start(slot);
             }
         }

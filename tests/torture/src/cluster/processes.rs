@@ -14,7 +14,7 @@ use crate::system;
 const RESTART_AFTER: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The exit codes with which a node reports a known cause (see docs/operations.md).
-pub const REFUSALS: std::ops::RangeInclusive<i32> = 10..=29;
+pub const DOCUMENTED_EXIT_CODES: std::ops::RangeInclusive<i32> = 10..=29;
 /// The exit code of any other error. The last log line then gives the reason after `ERROR_PREFIX`.
 const FAILED: i32 = 1;
 const ERROR_PREFIX: &str = "chainfire: ";
@@ -26,7 +26,7 @@ fn code_of(status: ExitStatus) -> i32 {
 
 /// The result of waiting for a process to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum ExitOutcome {
     Code(i32),
     /// There is no process.
     None,
@@ -45,7 +45,7 @@ impl Cluster {
         let slot = &mut self.slots[slot];
         slot.child = Some(child);
         slot.frozen = false;
-        slot.wanted = true;
+        slot.should_run = true;
         slot.down_since = None;
     }
 
@@ -58,41 +58,41 @@ impl Cluster {
     fn command(&mut self, slot: usize) -> Command {
         let initial_members: Vec<String> =
             (0..self.initial_members).map(|i| format!("n{i}={}", self.peer_addr(i))).collect();
-        let place = &self.slots[slot];
-        let mut command = Command::new(&place.bin);
+        let node = &self.slots[slot];
+        let mut command = Command::new(&node.bin);
         command
             .args(["serve", "--config"])
             .arg(self.root.join("node.toml"))
-            .args(["--name", &place.name, "--data-dir"])
-            .arg(&place.dir)
+            .args(["--name", &node.name, "--data-dir"])
+            .arg(&node.dir)
             .args(["--listen-client", &self.client_addr(slot)])
             .args(["--listen-peer", &self.peer_addr(slot)])
             .args(["--listen-http", &self.http_addr(slot)])
             .args(["--listen-etcd", &self.etcd_addr(slot)])
             .args(["--listen-metrics", "off", "--cluster-key"])
             .arg(self.root.join("keys/cluster-key.toml"));
-        match &place.join {
+        match &node.join {
             None => command.args(["--initial-cluster", &initial_members.join(",")]),
             Some(join) => command.args(join),
         };
-        let log = OpenOptions::new().create(true).append(true).open(&place.log).expect("a log");
+        let log = OpenOptions::new().create(true).append(true).open(&node.log).expect("a log");
         command.stdout(log.try_clone().expect("a log")).stderr(log).stdin(Stdio::null());
         let filter = std::env::var("TORTURE_NODE_LOG").unwrap_or("info,openraft=warn".into());
         command.env("CHAINFIRE_LOG", filter).env("RUST_BACKTRACE", "1");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         let clock = self.clocks[slot].as_ref().map(|clock| clock.path().to_owned());
-        let noted = matches!(self.slots[slot].disk, Disk::Tracked | Disk::Lying);
+        let is_tracked = matches!(self.slots[slot].disk, Disk::Tracked | Disk::Lying);
         let can_be_slow = self.slots[slot].disk == Disk::FileSystem;
         if can_be_slow {
             command.env("TORTURE_DISK_SLOW", self.slow_marker(slot));
         }
-        if clock.is_some() || noted || can_be_slow {
+        if clock.is_some() || is_tracked || can_be_slow {
             command.env("LD_PRELOAD", env!("TORTURE_SHIM"));
         }
         if let Some(clock) = clock {
             command.env("TORTURE_CLOCK", clock);
         }
-        if noted {
+        if is_tracked {
             self.track_disk(slot, &mut command);
         }
         command
@@ -116,12 +116,12 @@ impl Cluster {
     }
 
     /// Stops a node with SIGTERM, as a service manager does, and returns how it exited.
-    pub async fn stop(&mut self, slot: usize) -> End {
+    pub async fn stop(&mut self, slot: usize) -> ExitOutcome {
         self.signal(slot, libc::SIGTERM);
         let end = self.wait_exit(slot, Duration::from_secs(15)).await;
-        if end == End::StillRunning {
+        if end == ExitOutcome::StillRunning {
             let tail = self.log_tail(slot, 4);
-            self.surprise(format!("slot {slot} did not stop within 15 s: {tail}"));
+            self.record_failure(format!("slot {slot} did not stop within 15 s: {tail}"));
             self.kill(slot);
         }
         end
@@ -138,18 +138,18 @@ impl Cluster {
     }
 
     /// Waits up to `time_limit` for a process to exit.
-    pub async fn wait_exit(&mut self, slot: usize, time_limit: Duration) -> End {
+    pub async fn wait_exit(&mut self, slot: usize, time_limit: Duration) -> ExitOutcome {
         let until = Instant::now() + time_limit;
         while Instant::now() < until {
-            let Some(child) = &mut self.slots[slot].child else { return End::None };
+            let Some(child) = &mut self.slots[slot].child else { return ExitOutcome::None };
             if let Some(status) = child.try_wait().expect("a child of ours") {
                 self.slots[slot].child = None;
                 self.world.process_changed(slot);
-                return End::Code(code_of(status));
+                return ExitOutcome::Code(code_of(status));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        End::StillRunning
+        ExitOutcome::StillRunning
     }
 
     /// Detects processes that exited by themselves and restarts them, as a service manager does.
@@ -161,9 +161,9 @@ impl Cluster {
             if let Some(status) = child.and_then(|c| c.try_wait().expect("a child of ours")) {
                 self.record_exit(slot, code_of(status));
             }
-            let place = &self.slots[slot];
-            let due = place.down_since.is_some_and(|since| since.elapsed() > RESTART_AFTER);
-            if due && place.wanted {
+            let node = &self.slots[slot];
+            let due = node.down_since.is_some_and(|since| since.elapsed() > RESTART_AFTER);
+            if due && node.should_run {
                 self.start(slot);
             }
         }
@@ -171,21 +171,22 @@ impl Cluster {
 
     fn record_exit(&mut self, slot: usize, code: i32) {
         let tail = self.log_tail(slot, 5);
-        let place = &mut self.slots[slot];
-        place.child = None;
-        place.down_since = Some(Instant::now());
-        let name = place.name.clone();
+        let node = &mut self.slots[slot];
+        node.child = None;
+        node.down_since = Some(Instant::now());
+        let name = node.name.clone();
         let has_reason = code == FAILED
             && tail.rsplit(" // ").next().is_some_and(|line| line.starts_with(ERROR_PREFIX));
-        let refused = place.damaged.is_some() && (REFUSALS.contains(&code) || has_reason);
-        place.refusals += u32::from(refused);
+        let is_expected =
+            node.damaged.is_some() && (DOCUMENTED_EXIT_CODES.contains(&code) || has_reason);
+        node.expected_exits += u32::from(is_expected);
         self.world.process_changed(slot);
         let text = format!("slot {slot} ({name}) ended by itself with {code}; {tail}");
-        if refused {
-            self.ended(format!("refused:{code}"));
+        if is_expected {
+            self.record_outcome(format!("refused:{code}"));
             self.log_event(text);
         } else {
-            self.surprise(text);
+            self.record_failure(text);
         }
     }
 

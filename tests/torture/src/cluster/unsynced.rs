@@ -283,7 +283,7 @@ impl Cluster {
             let Some(path) = paths.get(&inode) else { continue };
             match undo_writes(path, &records, loss, &mut rng) {
                 Ok(undone) => blocks += undone,
-                Err(error) => self.surprise(format!("{}: {error}", path.display())),
+                Err(error) => self.record_failure(format!("{}: {error}", path.display())),
             }
         }
         self.log_event(format!("slot {slot} lost {blocks} blocks and of directories {entries:?}"));

@@ -148,7 +148,7 @@ async fn stop_all(c: &mut Cluster) {
 }
 
 async fn settled(c: &mut Cluster) -> Result<(), String> {
-    run::settle(c).await.map(|_| ()).ok_or_else(|| c.surprises.join("; "))
+    run::settle(c).await.map(|_| ()).ok_or_else(|| c.unexpected_failures.join("; "))
 }
 
 /// Waits until the cluster accepts writes. It deletes a missing key, which creates no revision.
@@ -185,14 +185,14 @@ async fn flip(
         // Clear the log, so that each trial sees only its own lines.
         fs::write(&c.slots[other].log, "").map_err(|error| error.to_string())?;
         c.slots[other].damaged = None;
-        c.slots[other].wanted = true;
+        c.slots[other].should_run = true;
     }
     let path = c.slots[slot].dir.join(&location.file);
     flip_bit(&path, location.offset, location.bit).map_err(|error| error.to_string())?;
     let flipped = locations::around(&c.slots[slot].dir, &location)?;
     c.slots[slot].damaged = Some(format!("a flip in {kind:?}"));
-    c.slots[slot].refusals = 0;
-    c.surprises.clear();
+    c.slots[slot].expected_exits = 0;
+    c.unexpected_failures.clear();
     start_all(c);
     let (mut outcome, detail) = watch(c, &prepared.model, slot).await;
     if outcome == Outcome::Unnoticed {
@@ -218,10 +218,10 @@ async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String)
     let mut last = String::new();
     while begun.elapsed() < RECOVERY_MAX {
         c.wait(20).await;
-        if let Some(crash) = c.surprises.first() {
+        if let Some(crash) = c.unexpected_failures.first() {
             return (Outcome::Crashed, crash.clone());
         }
-        if c.slots[slot].refusals >= 2 {
+        if c.slots[slot].expected_exits >= 2 {
             return (Outcome::Refused, c.log_tail(slot, 1));
         }
         match read_all(&client, model).await {

@@ -16,7 +16,7 @@ pub enum Renewed {
 #[derive(Clone, Copy, Debug)]
 pub struct Renewal {
     pub call: u64,
-    pub ret: u64,
+    pub returned_at: u64,
     pub outcome: Renewed,
 }
 
@@ -36,9 +36,9 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Creates a lease that was requested at `call` and granted at `ret`.
-    pub fn granted(key: Key, ttl: u64, call: u64, ret: u64) -> Self {
-        let grant = Renewal { call, ret, outcome: Renewed::Extended };
+    /// Creates a lease that was requested at `call` and granted at `returned_at`.
+    pub fn granted(key: Key, ttl: u64, call: u64, returned_at: u64) -> Self {
+        let grant = Renewal { call, returned_at, outcome: Renewed::Extended };
         Self { key, ttl, renewals: vec![grant], revoked: OPEN, held_until: None }
     }
 

@@ -73,7 +73,7 @@ pub struct Op {
     /// When the request was sent.
     pub call: u64,
     /// When its response arrived, or `OPEN` if none did.
-    pub ret: u64,
+    pub returned_at: u64,
     pub outcome: Outcome,
     /// The revision that a write created, or at which a read was served.
     pub revision: u64,
@@ -101,7 +101,7 @@ impl Op {
             workload,
             kind,
             call,
-            ret: OPEN,
+            returned_at: OPEN,
             outcome: Outcome::Unknown,
             revision: 0,
             held: true,
@@ -134,9 +134,9 @@ impl Op {
             };
             list.iter().map(one).collect::<Vec<_>>().join(",")
         };
-        let ret = match self.ret {
+        let ret = match self.returned_at {
             OPEN => "open".to_owned(),
-            ret => format!("{:.4}", ret as f64 / 1e9),
+            returned_at => format!("{:.4}", returned_at as f64 / 1e9),
         };
         let named = |list: &[(Key, u64)]| -> Vec<String> {
             list.iter().map(|(key, n)| format!("{}:{n}", names.key_name(*key))).collect()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use chainfire::types::limits::REQUEST_BYTES_MAX;
 
 use super::Scenario;
-use crate::cluster::{End, Machines, REFUSALS};
+use crate::cluster::{DOCUMENTED_EXIT_CODES, ExitOutcome, Machines};
 use crate::nemesis::{
     BLOCK_BYTES, Disruption, FileKind, await_join, files, flip_bit, join_new_node, leave,
 };
@@ -199,7 +199,7 @@ impl Scenario {
         read.map_err(|error| format!("the learner does not serve: {error}"))?;
         for slot in [*victim, learner] {
             c.kill(slot);
-            c.slots[slot].wanted = false;
+            c.slots[slot].should_run = false;
         }
         join_new_node(c, newcomer, true, None);
         await_join(c, rng, newcomer, true, Disruption::Nothing).await;
@@ -245,7 +245,7 @@ impl Scenario {
         let removed = members.remove(&self.c.slots[self.victim].name).await;
         removed.map_err(|error| format!("the member cannot be removed: {error}"))?;
         match self.c.wait_exit(self.victim, MEMBER_MAX).await {
-            End::Code(code) if REFUSALS.contains(&code) => Ok(()),
+            ExitOutcome::Code(code) if DOCUMENTED_EXIT_CODES.contains(&code) => Ok(()),
             end => Err(format!("the removed member: {end:?}: {}", self.c.log_tail(self.victim, 2))),
         }
     }

@@ -60,13 +60,13 @@ pub async fn run_one(arguments: &Arguments) -> Result<bool, String> {
     let rng = Rng::stream(arguments.seed, Stream::Strikes, 0);
     let mut scenario = Scenario { hang: None, c, rng, victim: 0 };
     let summary = observe(&mut scenario, row).await.unwrap_or_else(|error| {
-        scenario.c.surprise(error);
+        scenario.c.record_failure(error);
         "not measured".into()
     });
     let Scenario { hang, mut c, .. } = scenario;
     c.supervise();
     drop(hang);
-    let passed = c.surprises.is_empty() && c.log_summary().panics.is_empty();
+    let passed = c.unexpected_failures.is_empty() && c.log_summary().panics.is_empty();
     println!("{:22} {:6} {summary}", row.name, if passed { "ok" } else { "FAILED" });
     Ok(c.finish(arguments.keep))
 }
@@ -85,7 +85,7 @@ async fn observe(scenario: &mut Scenario, row: &Row) -> Result<String, String> {
     row.fault.inject(scenario).await?;
     let since = *scenario.c.faults.last().expect("every fault notes its start");
     if let Err(error) = row.fault.follow_up(scenario).await {
-        scenario.c.surprise(error);
+        scenario.c.record_failure(error);
     }
     let c = &mut scenario.c;
     let left = OBSERVE.saturating_sub(Duration::from_nanos(c.world.now() - since));
@@ -96,10 +96,10 @@ async fn observe(scenario: &mut Scenario, row: &Row) -> Result<String, String> {
     let late: Vec<String> =
         pauses.iter().filter(|(_, pause)| *pause > PAUSE_MAX).map(describe).collect();
     if !late.is_empty() {
-        c.surprise(format!("paused: {}", late.join("; ")));
+        c.record_failure(format!("paused: {}", late.join("; ")));
     }
     if let Err(error) = clients.check_leases().await {
-        c.surprise(error);
+        c.record_failure(error);
     }
     let (name, pause) = pauses.iter().max_by_key(|(_, pause)| *pause).expect("there are clients");
     Ok(format!("{:5.1} s  {name}", pause.as_secs_f64()))

@@ -19,7 +19,7 @@ fn pick_ended(
         let went = changes.and_then(|changes| changes.iter().find(|change| change.1.is_none()));
         let Some((revision, _)) = went else { continue };
         let saw = |op: &&Op| op.outcome == Outcome::Ok && op.revision >= *revision;
-        let seen = record.history.iter().filter(saw).map(|op| op.ret).min();
+        let seen = record.history.iter().filter(saw).map(|op| op.returned_at).min();
         ended.extend(seen.map(|seen| (i, seen)));
     }
     (!ended.is_empty()).then(|| *rng.one_of(&ended))
@@ -28,7 +28,7 @@ fn pick_ended(
 pub(super) fn renew_before_end(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (i, ended) = pick_ended(record, rng, |lease| lease.revoked == OPEN)?;
     let call = ended.saturating_sub(SECOND);
-    let renewal = Renewal { call, ret: call + 1_000_000, outcome: Renewed::Extended };
+    let renewal = Renewal { call, returned_at: call + 1_000_000, outcome: Renewed::Extended };
     record.leases.all[i].renewals.push(renewal);
     Some(())
 }
@@ -38,11 +38,11 @@ pub(super) fn renew_before_end(record: &mut Record, rng: &mut Rng) -> Option<()>
 pub(super) fn keep_leased_key(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let end = record.history.last()?.call;
     let (i, _) = pick_ended(record, rng, |lease| {
-        let quick = |renewal: &Renewal| renewal.ret - renewal.call < SECOND / 4;
+        let quick = |renewal: &Renewal| renewal.returned_at - renewal.call < SECOND / 4;
         lease.revoked == OPEN
             && lease.held_until.is_none()
             && lease.renewals.iter().all(quick)
-            && lease.renewals.iter().all(|r| r.ret + lease.ttl + 3 * SECOND < end)
+            && lease.renewals.iter().all(|r| r.returned_at + lease.ttl + 3 * SECOND < end)
     })?;
     let changes = record.replay.keys.get_mut(&record.leases.all[i].key)?;
     changes.retain(|change| change.1.is_some());
@@ -71,8 +71,8 @@ pub(super) fn take_early(record: &mut Record, rng: &mut Rng) -> Option<()> {
     let (earlier, later) = pick_writes(record, rng)?;
     let taken = |op: &&mut Op| op.changed() && op.revision == later.compares[0].1;
     let take = record.history.iter_mut().find(taken)?;
-    take.ret = earlier.call;
-    take.call = take.call.min(take.ret);
+    take.returned_at = earlier.call;
+    take.call = take.call.min(take.returned_at);
     Some(())
 }
 

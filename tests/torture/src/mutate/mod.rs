@@ -117,7 +117,7 @@ fn swap_two_reads(record: &mut Record, rng: &mut Rng) -> Option<()> {
             reads_register(op)
                 && op.observed[0].0 == history[a].observed[0].0
                 && op.observed[0].1 != history[a].observed[0].1
-                && op.call > history[a].ret
+                && op.call > history[a].returned_at
         });
         let Some(b) = b else { continue };
         let (observed, revision) = (history[a].observed.clone(), history[a].revision);
@@ -138,7 +138,7 @@ fn stale_read(record: &mut Record, rng: &mut Rng) -> Option<()> {
         let (key, call) = (history[a].observed[0].0, history[a].call);
         let before: Vec<&Op> = history[..a]
             .iter()
-            .filter(|op| reads_register(op) && op.observed[0].0 == key && op.ret < call)
+            .filter(|op| reads_register(op) && op.observed[0].0 == key && op.returned_at < call)
             .collect();
         let Some(newest) = before.iter().max_by_key(|op| op.revision) else { continue };
         let stale = before
@@ -160,7 +160,7 @@ fn call_unknown_failed(record: &mut Record, rng: &mut Rng) -> Option<()> {
     })?;
     let op = &mut record.history[i];
     op.outcome = Outcome::Failed;
-    op.ret = op.call + 1_000_000;
+    op.returned_at = op.call + 1_000_000;
     Some(())
 }
 
@@ -199,7 +199,7 @@ fn read_the_future(record: &mut Record, rng: &mut Rng) -> Option<()> {
     })?;
     let op = &mut record.history[i];
     op.call -= 2_000_000_000;
-    op.ret = op.call + 1_000_000;
+    op.returned_at = op.call + 1_000_000;
     Some(())
 }
 

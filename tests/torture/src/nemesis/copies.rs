@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::operator::{await_recovery, replace_machine, start_damaged};
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 use crate::system::shell;
 
 fn copy(c: &mut Cluster, from: &Path, to: &Path) {
     let (from, to) = (from.display(), to.display());
     if let Err(error) = shell(&format!("rm -rf {to} && cp -a --sparse=always {from} {to}")) {
-        c.surprise(error);
+        c.record_failure(error);
     }
 }
 
@@ -37,7 +37,7 @@ pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
     let order = rng.below(3);
     c.fault(format!("slot {slot} is put back older; order {order}, other {other}"));
     c.slots[slot].damaged = Some(format!("put back older in order {order}"));
-    c.slots[slot].refusals = 0;
+    c.slots[slot].expected_exits = 0;
     match order {
         // All other nodes are running.
         0 => {
@@ -87,7 +87,7 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     c.fault(format!("a copy of {slot} beside it in order {order}"));
     for node in [slot, spare] {
         c.slots[node].damaged = Some(format!("copied, in order {order}"));
-        c.slots[node].refusals = 0;
+        c.slots[node].expected_exits = 0;
     }
     match order {
         0 => {
@@ -111,14 +111,14 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     }
     let both_run = both_keep_running(c, slot, spare).await;
     if both_run {
-        c.surprise(format!("slot {slot} and its copy both go on (order {order})"));
+        c.record_failure(format!("slot {slot} and its copy both go on (order {order})"));
     }
     c.kill(spare);
-    c.slots[spare].wanted = false;
+    c.slots[spare].should_run = false;
     c.slots[spare].damaged = None;
     let _ = std::fs::remove_dir_all(&place);
     // The copy took over the member's identity, so the original must be replaced.
-    if c.slots[slot].refusals > 0 {
+    if c.slots[slot].expected_exits > 0 {
         replace_machine(c, slot).await;
     }
     c.slots[slot].damaged = None;
@@ -131,12 +131,12 @@ async fn both_keep_running(c: &mut Cluster, a: usize, b: usize) -> bool {
     for _ in 0..100 {
         c.wait(100).await;
         for slot in [a, b] {
-            if c.slots[slot].refusals >= 2 {
+            if c.slots[slot].expected_exits >= 2 {
                 return false;
             }
         }
     }
     // It may have just exited.
     let ended = c.wait_exit(b, Duration::from_millis(20)).await;
-    ended == End::StillRunning
+    ended == ExitOutcome::StillRunning
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::operator::start_damaged;
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 
 pub const BLOCK_BYTES: u64 = 4096;
@@ -128,7 +128,7 @@ pub async fn flip(c: &mut Cluster, rng: &mut Rng, running: bool) {
     let length = fs::metadata(&path).map_or(0, |metadata| metadata.len());
     c.fault(format!("{count} bits flip in {} of {slot}, running {running}", path.display()));
     c.slots[slot].damaged = Some(format!("flips in {kind:?}"));
-    c.slots[slot].refusals = 0;
+    c.slots[slot].expected_exits = 0;
     for _ in 0..count {
         // Draw the same number of random values whatever the file holds.
         let (block, within, bit) = (rng.next(), rng.below(BLOCK_BYTES), rng.below(8) as u8);
@@ -156,7 +156,7 @@ pub async fn journal(c: &mut Cluster, rng: &mut Rng) {
     c.fault(format!("journal of {slot}: {how}"));
     c.slots[slot].damaged = Some(format!("journal: {how}"));
     if let Err(error) = damage_journal(&c.slots[slot].dir, how, which, place) {
-        c.surprise(error.to_string());
+        c.record_failure(error.to_string());
     }
     start_damaged(c, rng, slot).await;
 }
@@ -190,8 +190,8 @@ pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
     let slot = rng.index(c.initial_members);
     let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal]);
     let end = c.stop(slot).await;
-    if end != End::Code(0) {
-        c.surprise(format!("slot {slot} ended with {end:?}"));
+    if end != ExitOutcome::Code(0) {
+        c.record_failure(format!("slot {slot} ended with {end:?}"));
     }
     let paths = files(&c.slots[slot].dir, kind);
     let part = rng.between(0, 99);
@@ -203,7 +203,7 @@ pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
         file.set_len(length * part / 100)
     });
     if let Err(error) = cut {
-        c.surprise(format!("{}: {error}", path.display()));
+        c.record_failure(format!("{}: {error}", path.display()));
     }
     start_damaged(c, rng, slot).await;
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 
 /// The exit code of a node whose storage failed.
@@ -16,14 +16,15 @@ pub async fn full(c: &mut Cluster, rng: &mut Rng) {
     c.fill_disk(victim);
     let leads = c.leader().await == Some(victim);
     let end = c.wait_exit(victim, Duration::from_secs(12)).await;
-    c.ended(format!("disk-full:{end:?}{}", if leads { ":leader" } else { "" }));
+    c.record_outcome(format!("disk-full:{end:?}{}", if leads { ":leader" } else { "" }));
     c.log_event(format!("disk full: slot {victim}: {end:?}"));
     c.wait_between(rng, 100, 400).await;
-    if rng.chance(40) && end == End::Code(STORAGE_FAILED) && c.slots[victim].child.is_none() {
+    if rng.chance(40) && end == ExitOutcome::Code(STORAGE_FAILED) && c.slots[victim].child.is_none()
+    {
         // Restart the node while its disk is still full.
         c.start(victim);
         let end = c.wait_exit(victim, Duration::from_secs(4)).await;
-        c.ended(format!("start-on-full:{end:?}"));
+        c.record_outcome(format!("start-on-full:{end:?}"));
     }
     c.free_disk(victim);
     c.log_event("disk free again");
@@ -47,8 +48,8 @@ pub async fn all_full(c: &mut Cluster, rng: &mut Rng) {
     while Instant::now() < time_limit && running.len() > 1 {
         for slot in running.clone() {
             let end = c.wait_exit(slot, Duration::from_millis(30)).await;
-            if end != End::StillRunning {
-                c.ended(format!("disk-full-all:{end:?}"));
+            if end != ExitOutcome::StillRunning {
+                c.record_outcome(format!("disk-full-all:{end:?}"));
                 running.retain(|s| *s != slot);
             }
         }

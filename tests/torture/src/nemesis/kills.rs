@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 
 pub async fn leader(c: &mut Cluster, rng: &mut Rng) {
@@ -84,10 +84,10 @@ pub async fn terminate(c: &mut Cluster, rng: &mut Rng) {
     c.fault(format!("SIGTERM {slot}"));
     let begun = Instant::now();
     let end = c.stop(slot).await;
-    c.ended(format!("stop:{end:?}:{}ms", begun.elapsed().as_millis()));
-    if end != End::Code(0) {
+    c.record_outcome(format!("stop:{end:?}:{}ms", begun.elapsed().as_millis()));
+    if end != ExitOutcome::Code(0) {
         let tail = c.log_tail(slot, 4);
-        c.surprise(format!("SIGTERM of slot {slot} ended with {end:?}: {tail}"));
+        c.record_failure(format!("SIGTERM of slot {slot} ended with {end:?}: {tail}"));
     }
     c.wait_between(rng, 0, 800).await;
     c.start(slot);

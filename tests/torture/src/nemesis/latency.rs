@@ -43,7 +43,7 @@ pub async fn blackout(c: &mut Cluster, _: &mut Rng) {
             c.wait(50).await;
         }
         let ms = begun.elapsed().as_millis();
-        c.ended(format!("blackout {seconds}s, writes again after:{ms}ms"));
+        c.record_outcome(format!("blackout {seconds}s, writes again after:{ms}ms"));
         c.wait(6_000).await;
     }
 }
@@ -68,7 +68,7 @@ pub async fn cut_off(c: &mut Cluster, rng: &mut Rng) {
             c.wait(50).await;
         }
         let ms = begun.elapsed().as_millis();
-        c.ended(format!("cutoff {seconds}s, caught up after:{ms}ms"));
+        c.record_outcome(format!("cutoff {seconds}s, caught up after:{ms}ms"));
         c.wait(4_000).await;
     }
 }

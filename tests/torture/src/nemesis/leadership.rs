@@ -18,10 +18,10 @@ pub async fn transfer(c: &mut Cluster, rng: &mut Rng) {
     c.world.leadership_moves();
     let client = c.client_of_all(5_000, 2_000, true);
     match client.cluster().move_leader(to).await {
-        Ok(_) => c.ended("move:ok"),
+        Ok(_) => c.record_outcome("move:ok"),
         Err(error) => {
             c.log_event(format!("move-leader: {error}"));
-            c.ended(format!("move:{}", error_summary(&error)));
+            c.record_outcome(format!("move:{}", error_summary(&error)));
         }
     }
 }
@@ -52,7 +52,7 @@ pub async fn to_unavailable(c: &mut Cluster, rng: &mut Rng) {
     };
     let ms = asked.elapsed().as_millis();
     c.log_event(format!("move-leader answered after {ms} ms: {text}"));
-    c.ended(format!("move-frozen:{}:{ms}ms", text.replace(':', "")));
+    c.record_outcome(format!("move-frozen:{}:{ms}ms", text.replace(':', "")));
     c.wait_between(rng, 1_500, 3_500).await;
     if dead { c.start(target) } else { c.thaw(target) }
 }
@@ -64,12 +64,15 @@ pub async fn demote(c: &mut Cluster, rng: &mut Rng) {
     let node = c.slots[slot].name.clone();
     c.fault(format!("demote {node}"));
     let result = client.cluster().demote(&node).await;
-    c.ended(format!("demote:{}", result.map_or_else(|e| error_summary(&e), |_| "ok".into())));
+    c.record_outcome(format!(
+        "demote:{}",
+        result.map_or_else(|e| error_summary(&e), |_| "ok".into())
+    ));
     c.wait_between(rng, 0, 800).await;
     for _ in 0..40 {
         match client.cluster().promote(&node).await {
-            Ok(_) => return c.ended("promote:ok"),
-            Err(error) => c.ended(format!("promote:{}", error_summary(&error))),
+            Ok(_) => return c.record_outcome("promote:ok"),
+            Err(error) => c.record_outcome(format!("promote:{}", error_summary(&error))),
         }
         c.wait(150).await;
     }

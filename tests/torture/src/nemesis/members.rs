@@ -7,13 +7,13 @@ use chainfire::types::MemberRole;
 
 use super::operator::{has_role, join_new_node};
 use super::snapshots::compact_to;
-use crate::cluster::{Cluster, Disk, End, Loss};
+use crate::cluster::{Cluster, Disk, ExitOutcome, Loss};
 use crate::random::Rng;
 
 const JOIN_MAX: Duration = Duration::from_secs(40);
 const LEAVE_ATTEMPTS: u32 = 40;
 /// The exit code of a node that was removed.
-const REMOVED: End = End::Code(13);
+const REMOVED: ExitOutcome = ExitOutcome::Code(13);
 
 /// The fault that accompanies a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Disruption {
 /// Adds a member and then removes one, or replaces one member with a new one.
 pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, disruption: Disruption) {
     c.wait_between(rng, 300, 1_000).await;
-    let Some(empty) = (0..c.slots.len()).find(|slot| !c.slots[*slot].wanted) else { return };
+    let Some(empty) = (0..c.slots.len()).find(|slot| !c.slots[*slot].should_run) else { return };
     let replace = rng.chance(50);
     let same_name = (disruption == Disruption::SameName).then(|| format!("n{empty}"));
     join_new_node(c, empty, replace, same_name);
@@ -48,7 +48,7 @@ pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, disruption: Disrupti
         _ => {}
     }
     let others: Vec<usize> =
-        (0..c.slots.len()).filter(|s| *s != empty && c.slots[*s].wanted).collect();
+        (0..c.slots.len()).filter(|s| *s != empty && c.slots[*s].should_run).collect();
     let leading = rng.chance(50);
     let any = *rng.one_of(&others);
     let leaving = match c.leader().await {
@@ -80,7 +80,7 @@ pub async fn await_join(
     while !has_role(c, &name, wanted).await {
         if begun.elapsed() > JOIN_MAX {
             let tail = c.log_tail(slot, 3);
-            c.surprise(format!("join of {name} took more than {JOIN_MAX:?}: {tail}"));
+            c.record_failure(format!("join of {name} took more than {JOIN_MAX:?}: {tail}"));
             break;
         }
         if due.is_some_and(|due| begun.elapsed() > due) {
@@ -89,7 +89,7 @@ pub async fn await_join(
         }
         c.wait(50).await;
     }
-    c.ended(format!("join:{}ms", begun.elapsed().as_millis()));
+    c.record_outcome(format!("join:{}ms", begun.elapsed().as_millis()));
 }
 
 async fn disrupt_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize, disruption: Disruption) {
@@ -166,13 +166,13 @@ pub async fn leave(c: &mut Cluster, slot: usize, successor: Option<String>) {
         return;
     }
     let end = c.wait_exit(slot, Duration::from_secs(15)).await;
-    c.ended(format!("leave:{end:?}:{}ms", begun.elapsed().as_millis()));
+    c.record_outcome(format!("leave:{end:?}:{}ms", begun.elapsed().as_millis()));
     if end != REMOVED {
         let tail = c.log_tail(slot, 3);
-        c.surprise(format!("{old} in slot {slot} left and ended with {end:?}: {tail}"));
+        c.record_failure(format!("{old} in slot {slot} left and ended with {end:?}: {tail}"));
         c.kill(slot);
     }
-    c.slots[slot].wanted = false;
+    c.slots[slot].should_run = false;
     c.slots[slot].down_since = None;
 }
 
@@ -189,14 +189,14 @@ async fn take_out(c: &mut Cluster, members: &Members, old: &str, change: &Change
         }
         c.wait(300).await;
     }
-    c.surprise(format!("{old} could not be removed: {last}"));
+    c.record_failure(format!("{old} could not be removed: {last}"));
     false
 }
 
 /// Joins two nodes concurrently while one node is killed, and then removes two members.
 pub async fn two(c: &mut Cluster, rng: &mut Rng) {
     c.wait_between(rng, 300, 1_000).await;
-    let empty: Vec<usize> = (0..c.slots.len()).filter(|slot| !c.slots[*slot].wanted).collect();
+    let empty: Vec<usize> = (0..c.slots.len()).filter(|slot| !c.slots[*slot].should_run).collect();
     for slot in &empty {
         join_new_node(c, *slot, false, None);
     }
@@ -213,14 +213,16 @@ pub async fn two(c: &mut Cluster, rng: &mut Rng) {
         while !has_role(c, name, MemberRole::Voter).await {
             if begun.elapsed() > JOIN_MAX {
                 let joins = c.client_of_all(3_000, 1_000, true).cluster().joins().await;
-                return c.surprise(format!("two joins took more than {JOIN_MAX:?}: {joins:?}"));
+                return c
+                    .record_failure(format!("two joins took more than {JOIN_MAX:?}: {joins:?}"));
             }
             c.wait(50).await;
         }
     }
-    c.ended(format!("two-joined:{}ms", begun.elapsed().as_millis()));
+    c.record_outcome(format!("two-joined:{}ms", begun.elapsed().as_millis()));
     for _ in 0..2 {
-        let live: Vec<usize> = (0..c.slots.len()).filter(|slot| c.slots[*slot].wanted).collect();
+        let live: Vec<usize> =
+            (0..c.slots.len()).filter(|slot| c.slots[*slot].should_run).collect();
         let any = *rng.one_of(&live);
         let leaving = if rng.chance(40) { c.leader_or_any(rng).await } else { any };
         leave(c, leaving, None).await;

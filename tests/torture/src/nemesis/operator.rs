@@ -11,8 +11,8 @@ use crate::random::Rng;
 
 /// How long a damaged node may take to serve again or to refuse to start.
 const RECOVERY_MAX: Duration = Duration::from_secs(20);
-/// The operator replaces a node after this many refusals.
-const REFUSALS_MAX: u32 = 2;
+/// The operator replaces a node after it has exited this many times with a documented error.
+const EXPECTED_EXITS_MAX: u32 = 2;
 
 /// Returns the start of an error message without digits, so that similar errors are counted
 /// together.
@@ -32,7 +32,7 @@ pub enum Recovery {
 /// Starts a damaged node. It must either catch up and serve, or exit with a documented error, in
 /// which case it is replaced. Anything else fails the run.
 pub async fn start_damaged(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Recovery {
-    c.slots[slot].refusals = 0;
+    c.slots[slot].expected_exits = 0;
     if c.slots[slot].child.is_none() {
         c.start(slot);
     }
@@ -47,7 +47,7 @@ pub async fn await_recovery(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Reco
     let want = c.statuses().await.iter().map(|(_, s)| s.applied_index).max().unwrap_or(0);
     let mut recovery = None;
     while begun.elapsed() < RECOVERY_MAX && recovery.is_none() {
-        if c.slots[slot].refusals >= REFUSALS_MAX {
+        if c.slots[slot].expected_exits >= EXPECTED_EXITS_MAX {
             recovery = Some(Recovery::Replaced);
         } else if caught_up(c, slot, want).await {
             recovery = Some(Recovery::Healed);
@@ -58,10 +58,10 @@ pub async fn await_recovery(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Reco
     let ms = begun.elapsed().as_millis();
     let recovery = recovery.unwrap_or_else(|| {
         let tail = c.log_tail(slot, 4);
-        c.surprise(format!("slot {slot} after {what}: neither serves nor refuses: {tail}"));
+        c.record_failure(format!("slot {slot} after {what}: neither serves nor refuses: {tail}"));
         Recovery::Replaced
     });
-    c.ended(format!("after {}:{recovery:?}:{ms}ms", kind_of(&what)));
+    c.record_outcome(format!("after {}:{recovery:?}:{ms}ms", kind_of(&what)));
     c.log_event(format!("slot {slot} after {what}: {recovery:?}"));
     if recovery == Recovery::Replaced {
         replace_machine(c, slot).await;
@@ -87,7 +87,7 @@ async fn caught_up(c: &Cluster, slot: usize, want: u64) -> bool {
 /// Removes the member in a slot, and joins a node with a new name in its place.
 pub async fn replace_machine(c: &mut Cluster, slot: usize) {
     c.kill(slot);
-    c.slots[slot].wanted = false;
+    c.slots[slot].should_run = false;
     c.slots[slot].down_since = None;
     let old = c.slots[slot].name.clone();
     let client = c.client_of_all(20_000, 5_000, true);
@@ -100,7 +100,7 @@ pub async fn replace_machine(c: &mut Cluster, slot: usize) {
         }
         if begun.elapsed() > Duration::from_secs(30) {
             let text = format!("{old} could not be removed: {result:?}");
-            return c.surprise(text);
+            return c.record_failure(text);
         }
         c.wait(300).await;
     }
@@ -108,13 +108,13 @@ pub async fn replace_machine(c: &mut Cluster, slot: usize) {
     let name = c.slots[slot].name.clone();
     while begun.elapsed() < Duration::from_secs(70) {
         if has_role(c, &name, MemberRole::Voter).await {
-            c.ended(format!("replaced:{}ms", begun.elapsed().as_millis()));
+            c.record_outcome(format!("replaced:{}ms", begun.elapsed().as_millis()));
             return;
         }
         c.wait(100).await;
     }
     let tail = c.log_tail(slot, 3);
-    c.surprise(format!("join of {name} in place of {old} took more than 70 s: {tail}"));
+    c.record_failure(format!("join of {name} in place of {old} took more than 70 s: {tail}"));
 }
 
 pub async fn has_role(c: &Cluster, name: &str, role: MemberRole) -> bool {
@@ -127,22 +127,22 @@ pub async fn has_role(c: &Cluster, name: &str, role: MemberRole) -> bool {
 /// given.
 pub fn join_new_node(c: &mut Cluster, slot: usize, learner: bool, name: Option<String>) {
     let contacts: Vec<String> = (0..c.slots.len())
-        .filter(|other| *other != slot && c.slots[*other].wanted)
+        .filter(|other| *other != slot && c.slots[*other].should_run)
         .map(|other| c.client_addr(other))
         .collect();
-    let place = &mut c.slots[slot];
-    place.generation += 1;
-    let new = format!("n{slot}g{}", place.generation);
+    let node = &mut c.slots[slot];
+    node.generation += 1;
+    let new = format!("n{slot}g{}", node.generation);
     // The disk may be small, so delete the old node's directory.
-    let _ = fs::remove_dir_all(&place.dir);
-    place.dir.set_file_name(&new);
-    place.log.set_file_name(format!("{new}.log"));
-    place.name = name.unwrap_or(new);
+    let _ = fs::remove_dir_all(&node.dir);
+    node.dir.set_file_name(&new);
+    node.log.set_file_name(format!("{new}.log"));
+    node.name = name.unwrap_or(new);
     let mut join = vec!["--join".to_owned(), contacts.join(",")];
     if learner {
         join.push("--learner".into());
     }
-    place.join = Some(join);
+    node.join = Some(join);
     c.clear_disk_log(slot);
     c.start(slot);
 }

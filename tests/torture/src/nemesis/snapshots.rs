@@ -27,7 +27,10 @@ pub async fn compact_to(c: &mut Cluster, back: u64) {
         return;
     }
     let result = client.compact(revision).timeout(Duration::from_secs(3)).await;
-    c.ended(format!("compact:{}", result.map_or_else(|e| error_summary(&e), |_| "ok".into())));
+    c.record_outcome(format!(
+        "compact:{}",
+        result.map_or_else(|e| error_summary(&e), |_| "ok".into())
+    ));
 }
 
 /// Makes one node fall behind so that it needs a snapshot. With `kill`, a node is killed while the

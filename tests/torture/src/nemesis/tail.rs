@@ -22,11 +22,11 @@ pub async fn lost(c: &mut Cluster, rng: &mut Rng) {
     c.kill(leader);
     c.kill(other);
     c.slots[other].damaged = Some("its journal's last records rotted".into());
-    c.slots[other].refusals = 0;
+    c.slots[other].expected_exits = 0;
     let blocks = rng.between(4, 40) as usize;
     for (path, block) in newest_blocks(&c.slots[other].dir.clone()).into_iter().take(blocks) {
         if let Err(error) = flip_bit(&path, block * BLOCK_BYTES + BLOCK_BYTES / 4, 3) {
-            c.surprise(format!("{}: {error}", path.display()));
+            c.record_failure(format!("{}: {error}", path.display()));
         }
     }
     c.start(other);

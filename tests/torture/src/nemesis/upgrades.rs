@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::members::{Disruption, await_join, leave};
 use super::old_client;
 use super::operator::join_new_node;
-use crate::cluster::{Cluster, End};
+use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 
 /// How long any one step may take.
@@ -26,7 +26,7 @@ type StepResult = Result<(), String>;
 /// Runs the whole upgrade sequence on three nodes that started with the previous release.
 pub async fn roll(c: &mut Cluster, rng: &mut Rng) {
     if let Err(finding) = upgrade_sequence(c, rng).await {
-        c.surprise(finding);
+        c.record_failure(finding);
     }
     for slot in 0..c.slots.len() {
         check_trusted(c, slot);
@@ -85,7 +85,7 @@ async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize)
         c.metric(follower, installed).await > Some(0.0)
     })
     .await?;
-    c.ended("snapshot:installed");
+    c.record_outcome("snapshot:installed");
     until_states_agree(c).await?;
     c.kill(leader);
     until_it_serves(c, follower).await?;
@@ -126,10 +126,10 @@ async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -
         let log = c.log_tail(slot, 30);
         let named =
             ["run the newer release", "upgrade this node"].iter().any(|it| log.contains(it));
-        if !named || (slot == present && end != End::Code(1)) {
+        if !named || (slot == present && end != ExitOutcome::Code(1)) {
             return Err(format!("the old release in slot {slot} ended with {end:?}: {log}"));
         }
-        c.ended(format!("old release after the finish:{end:?}"));
+        c.record_outcome(format!("old release after the finish:{end:?}"));
         start(c, slot, &c.bin.clone()).await?;
     }
     Ok(())
@@ -138,7 +138,7 @@ async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -
 async fn stop(c: &mut Cluster, slot: usize) -> StepResult {
     c.fault(format!("SIGTERM {slot}"));
     match c.stop(slot).await {
-        End::Code(0) => Ok(()),
+        ExitOutcome::Code(0) => Ok(()),
         end => Err(format!("SIGTERM of slot {slot} ended with {end:?}: {}", c.log_tail(slot, 4))),
     }
 }
@@ -187,6 +187,6 @@ async fn until(
 fn check_trusted(c: &mut Cluster, slot: usize) {
     let log = std::fs::read_to_string(&c.slots[slot].log).unwrap_or_default();
     if let Some(line) = log.lines().find(|line| DISTRUST.iter().any(|it| line.contains(it))) {
-        c.surprise(format!("slot {slot}: {line}"));
+        c.record_failure(format!("slot {slot}: {line}"));
     }
 }

@@ -76,7 +76,7 @@ async fn put_all(
         }
     }
     op.outcome = Outcome::Ok;
-    op.ret = world.now();
+    op.returned_at = world.now();
     world.history.lock().unwrap().push(op);
     Ok(())
 }

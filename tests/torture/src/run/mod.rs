@@ -49,7 +49,7 @@ pub struct Verdict {
     /// Observations that no order of operations could explain.
     pub broken: Vec<String>,
     /// Exits, hangs and errors that no injected fault explains.
-    pub surprises: Vec<String>,
+    pub unexpected_failures: Vec<String>,
     pub panics: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl Verdict {
     /// Returns whether there are no findings of any kind.
     pub fn good(&self) -> bool {
         self.safe()
-            && self.surprises.is_empty()
+            && self.unexpected_failures.is_empty()
             && self.panics.is_empty()
             && self.report.undecided == 0
     }
@@ -122,7 +122,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
         }
     };
     if let Err(error) = ended {
-        c.surprise(error);
+        c.record_failure(error);
     }
     let settled = settle(&mut c).await;
 
@@ -134,7 +134,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     let read_back = begun.elapsed();
     let received = watchers.end(replay.last).await;
     for reason in received.iter().filter_map(|received| received.ended.as_ref()) {
-        c.surprise(format!("a watch has ended: {reason}"));
+        c.record_failure(format!("a watch has ended: {reason}"));
     }
     let revisions = if nemesis.preloads { 3 } else { 20 };
     let revisions = if nemesis.compacts { 0 } else { revisions };
@@ -147,7 +147,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
         report,
         differences,
         broken: std::mem::take(&mut *world.broken.lock().unwrap()),
-        surprises: std::mem::take(&mut c.surprises),
+        unexpected_failures: std::mem::take(&mut c.unexpected_failures),
         panics: c.log_summary().panics,
     };
     let times = Times { first_write, healed_at, client_end, settled, read_back, check };
@@ -168,7 +168,9 @@ async fn end_clients(c: &mut Cluster, tasks: Vec<JoinHandle<()>>) -> Duration {
         hanging += u32::from(tokio::time::timeout(left, task).await.is_err());
     }
     if hanging > 0 {
-        c.surprise(format!("{hanging} clients have not ended {CLIENT_END_MAX:?} after the end"));
+        c.record_failure(format!(
+            "{hanging} clients have not ended {CLIENT_END_MAX:?} after the end"
+        ));
     }
     begun.elapsed()
 }
@@ -183,7 +185,7 @@ async fn read_back(c: &mut Cluster, world: &SharedWorld, history: &[Op]) -> Repl
     match read_back::all(world, &reader, history).await {
         Ok(replay) => replay,
         Err(error) => {
-            c.surprise(format!("the history cannot be read: {error}"));
+            c.record_failure(format!("the history cannot be read: {error}"));
             Replay::from_seen(history)
         }
     }

@@ -23,7 +23,7 @@ pub async fn strike(c: &mut Cluster) {
         shell(&format!("rm -rf {dir} && mv {dir}.old {dir}")).expect("put back");
     }
     // The third node has all the data. It stays down until the other two have continued without it.
-    c.slots[2].wanted = false;
+    c.slots[2].should_run = false;
     for slot in 0..2 {
         c.start(slot);
     }

@@ -32,6 +32,6 @@ pub async fn settle(c: &mut Cluster) -> Option<Duration> {
         states
             .push(format!("slot {slot} {:?} term {} log {log} applied {applied}", s.role, s.term));
     }
-    c.surprise(format!("not settled after {SETTLE_MAX:?}: {}", states.join("; ")));
+    c.record_failure(format!("not settled after {SETTLE_MAX:?}: {}", states.join("; ")));
     None
 }

@@ -27,7 +27,7 @@ impl Outages {
     fn new(history: &[Op], faults: &[u64], healed_at: u64) -> Self {
         let acknowledged =
             history.iter().filter(|op| op.kind == Kind::Write && op.outcome == Outcome::Ok);
-        let mut calls: Vec<(u64, u64)> = acknowledged.map(|op| (op.call, op.ret)).collect();
+        let mut calls: Vec<(u64, u64)> = acknowledged.map(|op| (op.call, op.returned_at)).collect();
         calls.sort_unstable();
         // For each write, the earliest return among it and the writes called later.
         let mut earliest = vec![u64::MAX; calls.len() + 1];
@@ -35,8 +35,8 @@ impl Outages {
             earliest[i] = earliest[i + 1].min(calls[i].1);
         }
         let after = |time: u64| {
-            let ret = earliest[calls.partition_point(|(call, _)| *call < time)];
-            (ret != u64::MAX).then(|| (ret - time) / 1_000_000)
+            let returned_at = earliest[calls.partition_point(|(call, _)| *call < time)];
+            (returned_at != u64::MAX).then(|| (returned_at - time) / 1_000_000)
         };
         let mut recoveries: Vec<u64> = faults.iter().filter_map(|fault| after(*fault)).collect();
         recoveries.sort_unstable();
@@ -161,7 +161,9 @@ fn print_measurements(a: &Arguments, c: &Cluster, history: &[Op]) {
     }
     for (i, begin) in c.faults.iter().enumerate() {
         let end = c.faults.get(i + 1).copied().unwrap_or(begin + 3_000_000_000);
-        let within = |op: &&Op| op.outcome == Outcome::Ok && op.ret >= *begin && op.ret < end;
+        let within = |op: &&Op| {
+            op.outcome == Outcome::Ok && op.returned_at >= *begin && op.returned_at < end
+        };
         let count = |kind| history.iter().filter(within).filter(|op| op.kind == kind).count();
         let what = c.events.iter().find(|event| event.0 >= *begin).map_or("", |e| e.1.as_str());
         let seconds = (end - begin) as f64 / 1e9;
@@ -196,7 +198,7 @@ fn print_verdict(verdict: &Verdict) {
         report.kinds(),
         verdict.differences.len(),
         verdict.broken.len(),
-        verdict.surprises.len(),
+        verdict.unexpected_failures.len(),
         verdict.panics.len()
     );
     for (kind, (n, texts)) in &report.violations {
@@ -205,7 +207,7 @@ fn print_verdict(verdict: &Verdict) {
             println!("     {}", text.chars().take(1_800).collect::<String>());
         }
     }
-    let others = verdict.surprises.iter().chain(&verdict.panics).chain(&verdict.broken);
+    let others = verdict.unexpected_failures.iter().chain(&verdict.panics).chain(&verdict.broken);
     for text in others.chain(&verdict.differences).take(OTHERS_MAX) {
         println!("  !! {}", text.chars().take(900).collect::<String>());
     }

@@ -56,7 +56,7 @@ impl Worker {
                 Ok(_) => Renewed::Extended,
                 Err(_) => Renewed::Unknown,
             };
-            lease.renewals.push(Renewal { call, ret: self.world.now(), outcome });
+            lease.renewals.push(Renewal { call, returned_at: self.world.now(), outcome });
             if outcome == Renewed::Gone {
                 return Some(lease);
             }

@@ -71,7 +71,7 @@ impl Worker {
             }
         };
         if op.outcome != Outcome::Unknown {
-            op.ret = now;
+            op.returned_at = now;
         }
         if op.outcome == Outcome::Ok && op.kind != Kind::Historic {
             self.world.last_revision.fetch_max(op.revision, Ordering::Relaxed);

@@ -119,7 +119,7 @@ impl LeaderTerm {
 
 /// This node's leadership, as consensus reports it at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Leads {
+pub(super) struct LeadershipReport {
     /// The term in which it leads.
     pub(super) term: u64,
     /// When the last message that a quorum acknowledged was sent. `None` before the first one.
@@ -148,10 +148,10 @@ impl ReplicatedClock {
 
     /// Counts the time since the last tick, if the node leads. `observed_ms` is the time of the
     /// last applied command.
-    pub(super) fn tick(&self, leads: Option<Leads>, observed_ms: u64, now: Instant) {
+    pub(super) fn tick(&self, leads: Option<LeadershipReport>, observed_ms: u64, now: Instant) {
         let mut leader_term = self.leader_term.lock();
         let observed = Duration::from_millis(observed_ms);
-        *leader_term = leads.map(|Leads { term, confirmed }| {
+        *leader_term = leads.map(|LeadershipReport { term, confirmed }| {
             let current = leader_term.take().filter(|current| current.term == term);
             let mut current = current.unwrap_or_else(|| LeaderTerm::begin(term, observed, now));
             current.count(confirmed, now);

@@ -26,8 +26,8 @@ impl Node {
         self.now += time.mul_f64(self.rate);
     }
 
-    fn leads(&self, term: u64) -> Option<Leads> {
-        Some(Leads { term, confirmed: Some(self.now) })
+    fn leads(&self, term: u64) -> Option<LeadershipReport> {
+        Some(LeadershipReport { term, confirmed: Some(self.now) })
     }
 
     /// Leads for `time` with continuous confirmation, and returns the final reading.
@@ -91,7 +91,7 @@ fn consistently_late_confirmations_do_not_slow_the_clock() {
         for _ in 0..ticks {
             node.pass(TICK);
             let confirmed = node.now.checked_sub(UNCONFIRMED_MAX * 3);
-            node.clock.tick(Some(Leads { term: 1, confirmed }), before, node.now);
+            node.clock.tick(Some(LeadershipReport { term: 1, confirmed }), before, node.now);
         }
         node.clock.now_ms(before)
     };
@@ -122,9 +122,9 @@ fn a_leader_that_was_frozen_adds_one_step() {
 #[test]
 fn an_unconfirmed_term_adds_no_time() {
     let mut node = Node::new();
-    node.clock.tick(Some(Leads { term: 3, confirmed: None }), 500, node.now);
+    node.clock.tick(Some(LeadershipReport { term: 3, confirmed: None }), 500, node.now);
     node.pass(HOUR);
-    node.clock.tick(Some(Leads { term: 3, confirmed: None }), 500, node.now);
+    node.clock.tick(Some(LeadershipReport { term: 3, confirmed: None }), 500, node.now);
     assert_eq!(node.clock.now_ms(500), 500);
     // Leadership was lost and regained between two ticks.
     node.clock.tick(node.leads(5), 500, node.now);
@@ -168,7 +168,7 @@ fn fractions_of_milliseconds_are_not_lost() {
     let clock = ReplicatedClock::default();
     let mut now = crate::clock::monotonic();
     for _ in 0..=1_000 {
-        clock.tick(Some(Leads { term: 1, confirmed: Some(now) }), 0, now);
+        clock.tick(Some(LeadershipReport { term: 1, confirmed: Some(now) }), 0, now);
         now += Duration::from_micros(2_500);
     }
     assert_eq!(clock.now_ms(0), 2_500);
@@ -215,7 +215,7 @@ impl History {
     }
 
     fn tick(&self) {
-        let leads = Leads { term: self.term, confirmed: self.confirmed };
+        let leads = LeadershipReport { term: self.term, confirmed: self.confirmed };
         self.clock.tick(Some(leads), self.applied_ms, self.now);
     }
 

@@ -27,7 +27,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
 use crate::etcd::database::read::Accounts;
-use crate::machine::Rules;
+use crate::machine::RequestRules;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;
 use follow::Follower;
@@ -46,17 +46,17 @@ pub(super) async fn import(
     if contents.has_unfit {
         let mut records = saved.records(saved.pairs());
         while let Some(pair) = records.next().await? {
-            job.list_unfit(fit::exact_pair(&pair, &contents.leases).err())?;
+            job.report_over_limit(fit::exact_pair(&pair, &contents.leases).err())?;
         }
     }
     job.check_space(contents.keys.values().map(|last| u64::from(last.bytes)).sum()).await?;
-    job.list_unfit(fit::leases(&contents.leases, Rules::DEFAULT))?;
+    job.report_over_limit(fit::leases(&contents.leases, RequestRules::DEFAULT))?;
     let can_be_imported = access::can_be_imported(job, &contents.accounts).await?;
     let accounts = can_be_imported.then(|| contents.accounts.clone());
     let mut planned =
         Summary { imported: plan.pairs, leases: contents.leases.len() as u64, ..job.summary };
     if let Some(accounts) = &accounts {
-        job.list_unfit(fit::accounts(accounts, Rules::DEFAULT))?;
+        job.report_over_limit(fit::accounts(accounts, RequestRules::DEFAULT))?;
         (planned.users, planned.roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
     }
     if !job.finish_preflight(planned)? {
@@ -176,7 +176,7 @@ async fn refresh_accounts(
         return Ok(());
     }
     let saved = source::download(etcd).await?.map_err(CommandError::Etcd)?;
-    if let Some(reason) = fit::accounts(&saved.contents.accounts, Rules::DEFAULT).pop() {
+    if let Some(reason) = fit::accounts(&saved.contents.accounts, RequestRules::DEFAULT).pop() {
         return Err(CommandError::Etcd(reason));
     }
     access::copy(job, &saved.contents.accounts).await

@@ -29,10 +29,10 @@ impl StateCore {
                 Change::RecordResponse { client, recorded } => {
                     self.sessions.write().record(*client, recorded.clone());
                 }
-                Change::RefuseBegun { before_ms } => {
+                Change::SetSessionCutoff { before_ms } => {
                     head.position.forgotten.sessions_before_ms = *before_ms;
                 }
-                Change::RefuseDated { through_seconds } => {
+                Change::SetSignatureCutoff { through_seconds } => {
                     head.position.forgotten.signatures_through_seconds = *through_seconds;
                 }
                 Change::RecordSignature { key, kept } => {
