@@ -75,7 +75,7 @@ pub(super) enum SnapshotCommand {
         #[arg(long, value_name = "FILE")]
         cluster_key: PathBuf,
     },
-    /// Test a backup: restore it to a temporary directory beside it, compare, and clean up
+    /// Test a backup by restoring it to a temporary directory and comparing the result with it
     Rehearse {
         /// The snapshot file or sealed backup, a directory whose newest one is used, or an archive URL
         path: PathBuf,
@@ -94,7 +94,7 @@ pub(super) enum SnapshotCommand {
 #[derive(Debug, Args)]
 pub(super) struct SaveArguments {
     /// The output file, created once it is complete; - for standard output. An interrupted save to
-    /// a file resumes if nothing was written since
+    /// a file resumes if the store has not changed in the meantime
     file: PathBuf,
     /// Read the state and the whole log from this stopped node's data directory, to recover
     /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is
