@@ -14,9 +14,7 @@ import { finished } from "node:stream/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-const LAUNCHER = fileURLToPath(
-  new URL("../harness/launch", import.meta.url),
-);
+const LAUNCHER = fileURLToPath(new URL("../harness/launch", import.meta.url));
 
 export class Nodes {
   /** The address of each node's console, by its name. */

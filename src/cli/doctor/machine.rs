@@ -47,7 +47,7 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
         findings.push(Finding::warning(
             "takeover",
             found,
-            "remove them once you have a backup of the new cluster",
+            "keep them until the takeover has finished and you have a backup of the new cluster",
         ));
     }
     let key = data_dir.join(CLUSTER_KEY_FILE);

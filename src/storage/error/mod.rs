@@ -63,7 +63,7 @@ pub enum StorageError {
     },
     /// A new data directory was to be created in a directory that is not empty.
     #[error(
-        "directory {} is not empty (it has {found}); choose a new or empty directory",
+        "directory {} is not empty (it contains '{found}'); choose a new or empty directory",
         path.display()
     )]
     NotEmpty {
