@@ -116,7 +116,7 @@ spec:
             matchLabels: {app: "chainfire"}
       containers:
         - name: chainfire
-          image: "chainfire:0.4.0"
+          image: "chainfire:0.5.0"
           imagePullPolicy: IfNotPresent
           resources:
             requests:

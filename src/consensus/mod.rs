@@ -6,6 +6,7 @@
 //! openraft's types.
 
 mod convert;
+pub mod read_ahead;
 
 use std::fmt;
 
@@ -67,7 +68,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId<Self::Term, Self::NodeId>;
     type Vote = impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Self::D, Self::NodeId, Self::Node>;
+    type Membership = RaftMembership;
+    type MembershipEdit = impls::ChangeMembers<Self::NodeId, Self::Node>;
+    type Payload = EntryPayload<Self::D, Self::Membership>;
     type Entry = Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Operation;
 use super::command_format::{
-    COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_FIRST, newest_command_format,
+    COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_5, COMMAND_FORMAT_FIRST,
+    newest_command_format,
 };
 
 // Public because release 8844516 has them at this path.
@@ -198,7 +199,9 @@ pub(super) fn decode_versioned<C: DeserializeOwned>(
     if format > newest_command_format() {
         return Err(CommandDecodeError::NewerFormat { found: format });
     }
-    if ![COMMAND_FORMAT_FIRST, COMMAND_FORMAT_2, COMMAND_FORMAT_4].contains(&format) {
+    if ![COMMAND_FORMAT_FIRST, COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_5]
+        .contains(&format)
+    {
         return Err(CommandDecodeError::Malformed);
     }
     match postcard::take_from_bytes(body) {

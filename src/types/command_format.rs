@@ -18,7 +18,7 @@
 
 /// The newest version of the command encoding that this release reads. The first byte of a command
 /// in the log is the version that it is written in.
-pub const COMMAND_FORMAT_VERSION: u8 = COMMAND_FORMAT_4;
+pub const COMMAND_FORMAT_VERSION: u8 = COMMAND_FORMAT_5;
 
 /// The oldest version, which every release reads.
 pub const COMMAND_FORMAT_FIRST: u8 = 1;
@@ -28,6 +28,9 @@ pub const COMMAND_FORMAT_2: u8 = 2;
 
 /// The version that release 0.4 introduced.
 pub const COMMAND_FORMAT_4: u8 = 4;
+
+/// The version that release 0.5 introduced.
+pub const COMMAND_FORMAT_5: u8 = 5;
 
 const _: () = assert!(COMMAND_FORMAT_FIRST <= COMMAND_FORMAT_VERSION);
 

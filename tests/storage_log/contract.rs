@@ -332,6 +332,22 @@ async fn entries_to_apply_are_read_in_pages_of_a_bounded_size() {
 }
 
 #[tokio::test]
+async fn large_entries_wait_for_apply_without_their_commands() {
+    use chainfire::consensus::read_ahead::reload;
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
+    let written = vec![entry(1, 0, 100_000), entry(1, 1, 16)];
+    append(&log, written.clone()).await.unwrap();
+    let waiting: Vec<_> = log.reader().entries_stream(..).await.map(Result::unwrap).collect().await;
+    assert!(matches!(&waiting[0].payload, openraft::EntryPayload::Normal(it) if it.0.is_empty()));
+    for (waiting, written) in waiting.iter().zip(&written) {
+        assert_eq!(&reload(waiting.clone(), log.reader()).await.unwrap(), written);
+    }
+    log.purge(log_id(1, 0)).await.unwrap();
+    assert!(reload(waiting[0].clone(), log.reader()).await.is_err());
+}
+
+#[tokio::test]
 async fn the_commit_index_is_saved_with_the_next_write() {
     let directory = tempfile::tempdir().unwrap();
     let counters = Arc::new(Counters::default());

@@ -7,8 +7,7 @@ use openraft::{Config, SnapshotPolicy};
 use super::error::ConsensusError;
 use crate::config::RaftConfig;
 
-/// openraft would send a snapshot to a follower that lags by more than this. We retain the log
-/// instead (see `retention`).
+/// How far a learner may lag when `add_learner` returns. A join waits for the learner itself.
 const REPLICATION_LAG_MAX: u64 = u64::MAX;
 /// The timeout of a whole snapshot transfer. Stalls are detected much sooner, chunk by chunk.
 const SNAPSHOT_TRANSFER_MAX_MS: u64 = 3_600_000;
@@ -20,8 +19,8 @@ pub(super) fn openraft_config(
 ) -> Result<Arc<Config>, ConsensusError> {
     let config = Config {
         cluster_name: "chainfire".to_owned(),
-        // openraft uses this interval as the timeout of a heartbeat. We send our own heartbeats
-        // more often (see `election::leading`).
+        // openraft logs a heartbeat as failed if its response takes longer than this interval. We
+        // trigger heartbeats more often (see `election::leading`).
         heartbeat_interval: raft.round_trip_max_ms,
         // openraft's election timer is only a fallback for ours, which adapts to the network (see
         // `election::failover`).
@@ -30,7 +29,7 @@ pub(super) fn openraft_config(
         install_snapshot_timeout: SNAPSHOT_TRANSFER_MAX_MS,
         max_payload_entries: raft.append_entries_max,
         max_append_entries: Some(raft.log_write_entries_max),
-        api_batch_capacity: raft.request_batch_max,
+        api_batch_capacity: Some(raft.request_batch_max),
         replication_lag_threshold: REPLICATION_LAG_MAX,
         // We schedule snapshots and purging ourselves. openraft would snapshot a large state as
         // often as a small one, and would purge entries that the state has not flushed yet.
@@ -45,8 +44,7 @@ pub(super) fn openraft_config(
         // Without this setting it would repeat the same append indefinitely. Committed entries stay
         // committed.
         allow_log_reversion: Some(true),
-        // A restarted leader must be elected again, because its state may be behind what it
-        // acknowledged.
+        // This campaign at startup ignores `enable_elect`, so an untrusted node would run it too.
         enable_leader_restore: Some(false),
         ..Config::default()
     };

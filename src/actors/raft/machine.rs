@@ -6,12 +6,12 @@
 
 use std::io;
 
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt as _};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::actors::transfer::Outbox;
-use crate::consensus::{RaftLogId, TypeConfig};
+use crate::consensus::{RaftLogId, TypeConfig, read_ahead};
 use crate::storage::log::LogStore;
 use crate::storage::state::{Prepared, StateStore};
 
@@ -45,7 +45,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        self.state.apply(entries).await
+        let log = &self.log;
+        let entries = entries.and_then(|(entry, responder)| async move {
+            Ok((read_ahead::reload(entry, log.reader()).await?, responder))
+        });
+        self.state.apply(std::pin::pin!(entries)).await
     }
 
     /// The position is read here, between two batches of entries, so that it is not ahead of what

@@ -36,18 +36,6 @@ pub struct AppendRequest {
     pub leader_commit: Option<LogId>,
 }
 
-impl AppendRequest {
-    /// Drops a commit position from a later term than the request's.
-    ///
-    /// openraft 0.10.0-alpha.37 can put the commit of a later leadership on a stream of an earlier one
-    /// (its issue 2245). A follower that is still in the earlier term would then commit entries that
-    /// the cluster has replaced. Both ends call this, because either may run an older release.
-    pub fn without_later_commit(self) -> Self {
-        let leader_commit = self.leader_commit.filter(|commit| commit.term <= self.vote.term);
-        Self { leader_commit, ..self }
-    }
-}
-
 /// A follower's response to an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AppendResponse {

@@ -23,7 +23,7 @@ use super::database::LogTables;
 use super::log_core::{Disk, LockedState, LogCore};
 use super::running::RunningLog;
 use super::segments::PlannedRead;
-use crate::consensus::{RaftEntry, RaftVote, TypeConfig};
+use crate::consensus::{RaftEntry, RaftVote, TypeConfig, read_ahead};
 use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::pages::PageCursor;
@@ -72,7 +72,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     /// Streams the committed entries to apply. Fails if the start of the range is purged, because
-    /// the state machine would otherwise skip entries.
+    /// the state machine would otherwise skip entries. Large entries lack their commands (see
+    /// [`read_ahead`]).
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -92,6 +93,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let pages = Pages { running: Arc::clone(&self.running), range, page, failed };
         // Apply polls the stream again after it has ended, so it must be fused.
         Box::pin(stream::unfold(pages, |mut pages| async { Some((pages.next().await?, pages)) }))
+            .map(|entry| entry.map(read_ahead::unload_if_large))
             .fuse()
     }
 

@@ -157,7 +157,9 @@ impl Election {
         loop {
             let is_slow = saving.borrow_and_update().is_some() || log.write_time() > SLOW_WRITE;
             let is_slow = is_slow && !planted(Fault::ElectionIgnoresDisk);
-            self.engine.raft().runtime_config().elect(trust.may(Duty::Votes) && !is_slow);
+            // On a leader, only openraft's timer ends a leadership transfer that has failed.
+            let uses_timer = !is_slow || self.engine.is_leader();
+            self.engine.raft().runtime_config().elect(trust.may(Duty::Votes) && uses_timer);
             tokio::select! {
                 changed = reasons.changed() => if changed.is_err() { return },
                 changed = saving.changed() => if changed.is_err() { return },

@@ -33,8 +33,6 @@ pub struct Election {
     connection_ended: Notify,
     /// The term that the last leadership transfer asked this node to lead.
     transfer_term: Mutex<Option<u64>>,
-    /// The last leadership transfer that this node started.
-    outgoing: Mutex<Option<leading::Transfer>>,
 }
 
 impl Election {
@@ -42,8 +40,8 @@ impl Election {
     pub fn new(engine: Arc<Engine>, config: &RaftConfig) -> Self {
         let timings = Timings::new(config);
         let silence = Mutex::new(Silence::new(timings, monotonic()));
-        let (disconnected, connection_ended, transfer_term, outgoing) = Default::default();
-        Self { engine, timings, silence, disconnected, connection_ended, transfer_term, outgoing }
+        let (disconnected, connection_ended, transfer_term) = Default::default();
+        Self { engine, timings, silence, disconnected, connection_ended, transfer_term }
     }
 
     /// Records that an append with this vote has arrived. Appends from a deposed leader are

@@ -22,7 +22,14 @@ impl Election {
         if !request.leadership_transfer && self.has_live_leader(&request.vote).await {
             return Ok(self.vote_refused());
         }
-        self.engine.raft().vote(vote_request(request)).await.map_err(stopped).map(vote_response)
+        // The request does not name the leader that allowed it. Only the leader of the preceding
+        // term can have done so.
+        let known = self.engine.server().borrow_watched().vote;
+        let is_allowed = request.leadership_transfer
+            && known.leader_id().term.checked_add(1) == Some(request.vote.term);
+        let leadership_transfer_from = is_allowed.then_some(known);
+        let request = raft::VoteRequest { leadership_transfer_from, ..vote_request(request) };
+        self.engine.raft().vote(request).await.map_err(stopped).map(vote_response)
     }
 
     /// Returns whether a candidate would get this node's vote.
@@ -94,12 +101,10 @@ impl Election {
 }
 
 fn vote_request(request: VoteRequest) -> raft::VoteRequest<TypeConfig> {
-    let mut vote = raft::VoteRequest::new(
+    raft::VoteRequest::new(
         vote_to_openraft(&request.vote),
         request.last_log_id.as_ref().map(log_id_to_openraft),
-    );
-    vote.leadership_transfer = request.leadership_transfer;
-    vote
+    )
 }
 
 fn vote_response(reply: raft::VoteResponse<TypeConfig>) -> VoteResponse {

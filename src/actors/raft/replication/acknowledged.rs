@@ -8,15 +8,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 
 use super::pacing::Urgency;
 use super::window::Window;
-use crate::consensus::{RaftLogId, RaftVote, TypeConfig};
-use crate::rpc::peer::PeerCallError;
+use crate::consensus::{RaftLogId, RaftVote, TypeConfig, log_id_to_openraft};
+use crate::rpc::peer::AppendResponse;
 use crate::types::NodeId;
 
 /// The acknowledgements of all followers.
@@ -40,7 +40,6 @@ impl AllAcknowledged {
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
     last: Mutex<Option<(RaftVote, RaftLogId)>>,
-    losses: AtomicU64,
     /// The number of heartbeats sent since the last timely response.
     pub(super) open_heartbeats: AtomicU64,
     /// How soon the follower needs the next append.
@@ -69,21 +68,6 @@ impl Acknowledged {
         Sent { vote, before, last, acknowledged: self.to(vote) }
     }
 
-    /// Returns how many times the follower was found to have lost entries.
-    pub(super) fn losses(&self) -> u64 {
-        self.losses.load(SeqCst)
-    }
-
-    /// Rejects the response to a request that was sent before the latest loss was detected. It may
-    /// acknowledge the lost entries, and openraft 0.10.0-alpha.37 would count them towards a quorum
-    /// again.
-    pub(super) fn check_no_loss_since(&self, losses: u64) -> Result<(), PeerCallError> {
-        if self.losses() == losses {
-            return Ok(());
-        }
-        Err(PeerCallError::Lost { reason: "the follower lost entries during the call".to_owned() })
-    }
-
     fn to(&self, vote: RaftVote) -> Option<RaftLogId> {
         let last = *self.last.lock();
         last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
@@ -94,20 +78,21 @@ impl Acknowledged {
     pub(super) fn answered(
         &self,
         sent: &Sent,
-        response: &AppendEntriesResponse<TypeConfig>,
+        response: &AppendResponse,
     ) -> Option<(RaftLogId, RaftLogId)> {
         let known = self.to(sent.vote);
         let (holds, lost) = match response {
-            AppendEntriesResponse::Success => (sent.last.max(known), None),
-            AppendEntriesResponse::PartialSuccess(up_to) => ((*up_to).max(known), None),
-            AppendEntriesResponse::Conflict => {
+            AppendResponse::Success { .. } => (sent.last.max(known), None),
+            AppendResponse::PartialSuccess(up_to) => {
+                (up_to.as_ref().map(log_id_to_openraft).max(known), None)
+            }
+            AppendResponse::Conflict => {
                 // A loss is reported once.
                 let acknowledged = sent.acknowledged.min(known)?;
                 let lacks = sent.before.filter(|before| *before <= acknowledged)?;
-                self.losses.fetch_add(1, SeqCst);
                 (None, Some((acknowledged, lacks)))
             }
-            AppendEntriesResponse::HigherVote(_) => return None,
+            AppendResponse::HigherVote(_) => return None,
         };
         let mut last = self.last.lock();
         *last = holds.map(|holds| (sent.vote, holds));
@@ -120,8 +105,8 @@ mod tests {
     use super::*;
     use crate::consensus::{EncodedCommands, RaftEntry};
 
-    const CONFLICT: AppendEntriesResponse<TypeConfig> = AppendEntriesResponse::Conflict;
-    const SUCCESS: AppendEntriesResponse<TypeConfig> = AppendEntriesResponse::Success;
+    const CONFLICT: AppendResponse = AppendResponse::Conflict;
+    const SUCCESS: AppendResponse = AppendResponse::Success { awaits_commits: false };
 
     fn log_id(index: u64) -> RaftLogId {
         RaftLogId::new_term_index(2, index)
@@ -155,7 +140,8 @@ mod tests {
         assert_eq!(answered(9, 9, &CONFLICT), None);
         assert_eq!(answered(4, 6, &SUCCESS), None);
         assert_eq!(answered(9, 9, &CONFLICT), None);
-        let partly = AppendEntriesResponse::PartialSuccess(Some(log_id(7)));
+        let partly =
+            AppendResponse::PartialSuccess(Some(crate::types::LogId { term: 2, index: 7 }));
         assert_eq!(answered(6, 9, &partly), None);
         assert_eq!(answered(7, 9, &CONFLICT), Some((log_id(7), log_id(7))));
         assert_eq!(answered(5, 5, &CONFLICT), None, "the leader is probing now");
@@ -169,18 +155,6 @@ mod tests {
             (acknowledged.record_sent(&append(4, 6)), acknowledged.record_sent(&append(6, 8)));
         assert_eq!(acknowledged.answered(&first, &SUCCESS), None);
         assert_eq!(acknowledged.answered(&second, &CONFLICT), None);
-    }
-
-    #[test]
-    fn a_response_that_is_older_than_a_loss_does_not_count() {
-        let acknowledged = Acknowledged::default();
-        acknowledged.answered(&acknowledged.record_sent(&append(4, 6)), &SUCCESS);
-        let before = acknowledged.losses();
-        acknowledged.answered(&acknowledged.record_sent(&append(9, 9)), &CONFLICT);
-        assert!(acknowledged.check_no_loss_since(before).is_ok(), "a probe is no loss");
-        acknowledged.answered(&acknowledged.record_sent(&append(6, 6)), &CONFLICT);
-        assert!(acknowledged.check_no_loss_since(before).is_err());
-        assert!(acknowledged.check_no_loss_since(acknowledged.losses()).is_ok());
     }
 
     #[test]

@@ -26,8 +26,7 @@ pub(super) use self::network::Network;
 use super::engine::{Engine, stopped};
 use crate::budget::{Budget, Reservation};
 use crate::consensus::{
-    TypeConfig, entry_to_openraft, log_id_from_openraft, log_id_to_openraft, vote_from_openraft,
-    vote_to_openraft,
+    TypeConfig, entry_to_openraft, log_id_to_openraft, vote_from_openraft, vote_to_openraft,
 };
 use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
 use crate::types::NodeId;
@@ -75,7 +74,6 @@ impl Replication {
 
     /// Handles an append or a heartbeat from the leader.
     pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
-        let request = request.without_later_commit();
         // The member falls behind but stays up, instead of stopping at a failed write.
         if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
             return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });
@@ -99,14 +97,9 @@ impl Replication {
         let Ok(_open) = self.install_gate.try_read() else { return Err(PeerRefusal::Busy) };
         let reply = self.engine.raft().append_entries(request).await.map_err(stopped)?;
         Ok(match reply {
-            raft::AppendEntriesResponse::Success => {
-                AppendResponse::Success { awaits_commits: self.commit_waiters.used() > 0 }
-            }
-            raft::AppendEntriesResponse::PartialSuccess(up_to) => {
-                AppendResponse::PartialSuccess(up_to.as_ref().map(log_id_from_openraft))
-            }
-            raft::AppendEntriesResponse::Conflict => AppendResponse::Conflict,
-            raft::AppendEntriesResponse::HigherVote(vote) => {
+            Ok(_) => AppendResponse::Success { awaits_commits: self.commit_waiters.used() > 0 },
+            Err(raft::AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(raft::AppendError::HigherVote(vote)) => {
                 AppendResponse::HigherVote(vote_from_openraft(&vote))
             }
         })

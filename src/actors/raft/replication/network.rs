@@ -17,9 +17,7 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkV2, stream_append_sequential};
 use openraft::raft;
-use openraft::raft::{
-    StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-};
+use openraft::raft::{AppendError, AppendResult, TransferLeaderRequest, TransferLeaderResponse};
 use openraft::{EntryPayload, RaftNetworkFactory};
 use tokio::time::{Instant, sleep};
 
@@ -54,8 +52,6 @@ const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The additional pause if the follower is out of space. Each attempt opens a new export.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(2);
 const NO_SPACE_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
-const HEARTBEAT_GRACE: Duration = Duration::from_millis(100);
 
 /// Creates openraft's clients for each peer.
 pub struct Network {
@@ -127,22 +123,21 @@ impl PeerNetwork {
         self.peers.peer(self.target, &self.address, lane)
     }
 
-    /// Sends a heartbeat. The follower's last vote can substitute for the response, because
-    /// openraft takes no log position from it.
+    /// Sends a heartbeat, or only probes the follower's vote if this leader has lost its quorum.
     async fn heartbeat(
         &mut self,
         lane: &PeerConnection,
         rpc: &raft::AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
-        let (ours, is_heartbeat) = (vote_from_openraft(&rpc.vote), self.entries == Lane::Control);
+    ) -> Result<AppendResult<TypeConfig>, PeerCallError> {
+        let ours = vote_from_openraft(&rpc.vote);
         let is_ours = |vote: Vote| (vote.term, vote.node_id) == (ours.term, ours.node_id);
         // A leader without a quorum only probes. A heartbeat would keep the follower from voting
         // for a member that can reach one.
         let skips_probe = std::mem::take(&mut self.skips_probe);
-        if is_heartbeat && self.lacks_quorum.load(Relaxed) && !skips_probe {
+        if self.lacks_quorum.load(Relaxed) && !skips_probe {
             match lane.last_vote(lane.round_trip_max()).await {
-                Ok(Some(vote)) if is_ours(vote) => return Ok(raft::AppendEntriesResponse::Success),
+                Ok(Some(vote)) if is_ours(vote) => return Ok(Ok(rpc.prev_log_id)),
                 Err(error @ (PeerCallError::Lost { .. } | PeerCallError::Unreachable { .. })) => {
                     return Err(error);
                 }
@@ -150,17 +145,7 @@ impl PeerNetwork {
                 _ => self.skips_probe = true,
             }
         }
-        // A follower responds only after its pending writes. Its vote shows sooner that it still
-        // follows this leader.
-        let follows = async {
-            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_GRACE).await;
-            lane.last_vote(limit).await.is_ok_and(|vote| vote.is_some_and(is_ours))
-        };
-        tokio::select! {
-            biased;
-            response = self.exchange(lane, rpc, limit) => response,
-            true = follows, if is_heartbeat => Ok(raft::AppendEntriesResponse::Success),
-        }
+        self.exchange(lane, rpc, limit).await
     }
 
     /// Sends an append, and logs a warning if the peer has lost acknowledged entries. openraft then
@@ -170,14 +155,12 @@ impl PeerNetwork {
         lane: &PeerConnection,
         rpc: &raft::AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
-        let (sent, losses) = (self.acknowledged.record_sent(rpc), self.acknowledged.losses());
+    ) -> Result<AppendResult<TypeConfig>, PeerCallError> {
+        let sent = self.acknowledged.record_sent(rpc);
         let response = lane.append(append_request(rpc), limit).await?;
-        self.acknowledged.check_no_loss_since(losses)?;
         if let AppendResponse::Success { awaits_commits } = response {
             self.acknowledged.urgency.set_has_waiters(awaits_commits);
         }
-        let response = append_response(response);
         if let Some((acknowledged, lacks)) = self.acknowledged.answered(&sent, &response) {
             lane.note_lost_entries();
             tracing::warn!(
@@ -185,7 +168,7 @@ impl PeerNetwork {
                 "the follower lost acknowledged log entries; resending them"
             );
         }
-        Ok(response)
+        append_result(rpc, response)
     }
 }
 
@@ -196,9 +179,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: raft::AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<raft::AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let lane = self.lane(self.entries);
-        // openraft does not wait longer for the response to a heartbeat.
+        // openraft sends no further heartbeat to this peer until this one has ended.
         let limit = lane.append_limit().min(option.hard_ttl());
         self.acknowledged.open_heartbeats.fetch_add(1, Relaxed);
         let response = self.heartbeat(&lane, &rpc, limit).await.map_err(failed)?;
@@ -210,7 +193,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = raft::AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -297,7 +280,7 @@ impl PeerNetwork {
     fn append_stream<'s, S>(
         &'s self,
         input: S,
-    ) -> impl Stream<Item = Rpc<StreamAppendResult<TypeConfig>>> + Send + 's
+    ) -> impl Stream<Item = Rpc<AppendResult<TypeConfig>>> + Send + 's
     where
         S: Stream<Item = raft::AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -327,13 +310,12 @@ impl PeerNetwork {
         &self,
         mut rpc: raft::AppendEntriesRequest<TypeConfig>,
         is_near: bool,
-    ) -> (bool, Rpc<StreamAppendResult<TypeConfig>>) {
+    ) -> (bool, Rpc<AppendResult<TypeConfig>>) {
         let window = &self.acknowledged.window;
         let (count, bytes) = window.fit(rpc.entries.iter().map(entry_bytes));
         let is_whole = count == rpc.entries.len();
         rpc.entries.truncate(count);
-        let before = rpc.prev_log_id;
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(before);
+        let last = rpc.last_log_id();
         let lane = self.lane(Lane::Append);
         let largest = rpc.entries.iter().map(entry_bytes).max().unwrap_or(0);
         // The follower's disk is likely to be as slow as this one.
@@ -347,8 +329,7 @@ impl PeerNetwork {
         }
         match exchanged {
             Err(error) => (false, Err(failed(error))),
-            Ok(response) => {
-                let result = response.into_stream_result(before, last);
+            Ok(result) => {
                 let done = is_whole && result.as_ref().is_ok_and(|up_to| *up_to == last);
                 // Distant followers have several appends in flight, so all of them could look spare
                 // at once.
@@ -400,10 +381,7 @@ impl PeerNetwork {
         let source = self.outbox.open(&target, least).await?;
         target.note_consensus_snapshot();
         self.outbox.send(&target, &source, vote, &|_| {}).await?;
-        let losses = self.acknowledged.losses();
-        let installed =
-            target.snapshot_install(source.name().digest, transfer::INSTALL_TIMEOUT).await;
-        Ok(self.acknowledged.check_no_loss_since(losses).and(installed)?)
+        Ok(target.snapshot_install(source.name().digest, transfer::INSTALL_TIMEOUT).await?)
     }
 }
 
@@ -414,31 +392,35 @@ fn append_request(rpc: &raft::AppendEntriesRequest<TypeConfig>) -> AppendRequest
         entries: rpc.entries.iter().map(entry_from_openraft).collect(),
         leader_commit: rpc.leader_commit.as_ref().map(log_id_from_openraft),
     }
-    .without_later_commit()
 }
 
-fn append_response(reply: AppendResponse) -> raft::AppendEntriesResponse<TypeConfig> {
-    match reply {
-        AppendResponse::Success { .. } => raft::AppendEntriesResponse::Success,
-        AppendResponse::PartialSuccess(up_to) => {
-            raft::AppendEntriesResponse::PartialSuccess(up_to.as_ref().map(log_id_to_openraft))
+fn append_result(
+    rpc: &raft::AppendEntriesRequest<TypeConfig>,
+    response: AppendResponse,
+) -> Result<AppendResult<TypeConfig>, PeerCallError> {
+    Ok(match (response, rpc.prev_log_id) {
+        (AppendResponse::Success { .. }, _) => Ok(rpc.last_log_id()),
+        (AppendResponse::PartialSuccess(up_to), _) => Ok(up_to.as_ref().map(log_id_to_openraft)),
+        (AppendResponse::HigherVote(vote), _) => {
+            Err(AppendError::HigherVote(vote_to_openraft(&vote)))
         }
-        AppendResponse::Conflict => raft::AppendEntriesResponse::Conflict,
-        AppendResponse::HigherVote(vote) => {
-            raft::AppendEntriesResponse::HigherVote(vote_to_openraft(&vote))
+        (AppendResponse::Conflict, Some(log_id)) => {
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-    }
+        (AppendResponse::Conflict, None) => {
+            let reason = "the follower reported a conflict before the first entry".to_owned();
+            return Err(PeerCallError::Lost { reason });
+        }
+    })
 }
 
 /// Adjusts the outcome of an append that was sent while an earlier, successful one was in flight. A
 /// conflict then only means that this append arrived first. openraft would conclude that the
 /// follower lost acknowledged entries, so it gets a network error instead and resends the append.
 /// If the follower did lose entries, the first append of the next stream detects that.
-fn pipelined_outcome(
-    outcome: Rpc<StreamAppendResult<TypeConfig>>,
-) -> Rpc<StreamAppendResult<TypeConfig>> {
+fn pipelined_outcome(outcome: Rpc<AppendResult<TypeConfig>>) -> Rpc<AppendResult<TypeConfig>> {
     match outcome {
-        Ok(Err(StreamAppendError::Conflict(_))) => {
+        Ok(Err(AppendError::Conflict { .. })) => {
             let reason = "an append arrived out of order; resending it".to_owned();
             Err(RPCError::Network(NetworkError::from_string(reason)))
         }
@@ -458,7 +440,7 @@ fn vote_request(rpc: &raft::VoteRequest<TypeConfig>) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: vote_from_openraft(&rpc.vote),
         last_log_id: rpc.last_log_id.as_ref().map(log_id_from_openraft),
-        leadership_transfer: rpc.leadership_transfer,
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
     }
 }
 
@@ -489,28 +471,14 @@ mod tests {
     use crate::types::LogId;
 
     #[test]
-    fn an_append_never_carries_the_commit_of_a_later_term() {
-        for (term, is_sent) in [(2, true), (3, true), (4, false)] {
-            let commit = LogId { term, index: 9 };
-            let request = append_request(&raft::AppendEntriesRequest {
-                vote: RaftVote::new_committed(3, 1),
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: Some(log_id_to_openraft(&commit)),
-            });
-            assert_eq!(request.leader_commit, is_sent.then_some(commit));
-        }
-    }
-
-    #[test]
     fn an_append_that_overtook_another_is_no_conflict() {
         let at = log_id_to_openraft(&LogId { term: 1, index: 9 });
-        let conflict = pipelined_outcome(Ok(Err(StreamAppendError::Conflict(at))));
+        let conflict = pipelined_outcome(Ok(Err(AppendError::Conflict { log_id: at, hint: None })));
         assert!(matches!(conflict, Err(RPCError::Network(_))), "{conflict:?}");
         let done = pipelined_outcome(Ok(Ok(Some(at))));
         assert!(matches!(done, Ok(Ok(Some(_)))), "{done:?}");
         let vote = RaftVote::new(2, 3);
-        let deposed = pipelined_outcome(Ok(Err(StreamAppendError::HigherVote(vote))));
-        assert!(matches!(deposed, Ok(Err(StreamAppendError::HigherVote(_)))), "{deposed:?}");
+        let deposed = pipelined_outcome(Ok(Err(AppendError::HigherVote(vote))));
+        assert!(matches!(deposed, Ok(Err(AppendError::HigherVote(_)))), "{deposed:?}");
     }
 }
