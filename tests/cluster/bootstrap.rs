@@ -182,3 +182,20 @@ async fn the_first_signed_requests_after_ready_are_served_over_rpc_and_over_http
         assert_eq!(status_over_http(node, "key"), "HTTP/1.1 200 OK");
     }
 }
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_killed_around_its_first_vote_serves_after_a_restart() {
+    for point in ["log.before_commit", "log.save_vote", "log.after_vote", "log.after_commit"] {
+        let mut cluster = Cluster::new(1);
+        let holds = crate::cluster::harness::FailpointHolds::new(cluster.directory());
+        holds.attach(&mut cluster.nodes[0]);
+        holds.hold(point);
+        cluster.nodes[0].start();
+        holds.wait_reached(point).await;
+        cluster.nodes[0].kill();
+        holds.release(point);
+        cluster.start_all();
+        cluster.client().put("key", point).await.expect("put");
+    }
+}

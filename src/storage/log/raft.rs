@@ -32,6 +32,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
+        // A vote overtakes the entries in its batch. The first one must not overtake the initial
+        // membership, because a node with a vote and no log can neither bootstrap nor campaign.
+        if self.last_vote().is_none() {
+            self.flushed().await;
+        }
         written(self.running.core.save_vote(*vote)?).await
     }
 

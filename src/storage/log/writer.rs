@@ -125,6 +125,7 @@ impl Writer {
         if let Some(vote) = vote {
             crash_point("log.save_vote");
             self.vote.save(vote)?;
+            crash_point("log.after_vote");
         }
         match &mut self.output {
             _ if record.is_empty() => {}
