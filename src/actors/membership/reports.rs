@@ -7,8 +7,6 @@ use futures_util::future::join_all;
 
 use super::handle::MembershipHandle;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
-use crate::types::command_format::COMMAND_FORMAT_FIRST;
-use crate::types::legacy::replies::with_release_number;
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
 
@@ -19,8 +17,7 @@ pub struct NodeReport {
     pub member: Member,
     /// Its status, or `None` if it does not respond.
     pub status: Option<NodeStatus>,
-    /// The health of its backups, certificates and cluster key. `None` if it does not respond or
-    /// its release does not report them.
+    /// The health of its backups, certificates and cluster key. `None` if it does not respond.
     pub health: Option<NodeHealth>,
     /// The time since the leader last heard from it. Set only if this node is the leader.
     pub unheard: Option<Duration>,
@@ -38,7 +35,6 @@ impl MembershipHandle {
                 Some(_) if member.role == MemberRole::Joining => (None, None),
                 Some(peer) => fetch_report(&peer).await,
             };
-            let status = status.map(with_release_number);
             NodeReport { unheard: unheard.get(&member.id).copied(), member, status, health }
         });
         join_all(requests).await
@@ -75,8 +71,6 @@ impl MembershipHandle {
 
 async fn fetch_report(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
     match peer.status(peer.quick_limit()).await {
-        // Older releases close the connection when they receive an unknown request.
-        Ok(status) if status.reads_format == COMMAND_FORMAT_FIRST => (Some(status), None),
         Ok(status) => match peer.health(peer.quick_limit()).await {
             Ok(health) => (Some(status), Some(health)),
             Err(_) => (None, None),

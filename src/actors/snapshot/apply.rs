@@ -22,9 +22,7 @@ use tokio::time::Instant;
 
 use super::parts;
 use crate::actors::raft::RaftSnapshots;
-use crate::rpc::peer::{
-    DRAFT_SIZE, PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, StreamOffer,
-};
+use crate::rpc::peer::{PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, StreamOffer};
 use crate::runtime::{Tasks, blocking};
 use crate::storage::state::{Prepared, StreamLoad};
 use crate::storage::{SnapshotError, SnapshotFile, StorageError};
@@ -188,10 +186,6 @@ impl Inbox {
     async fn offer(&mut self, offer: SnapshotOffer) -> Outcome<SnapshotProgress> {
         let SnapshotOffer { vote, last_log_id, size_bytes, digest: id, .. } = offer;
         self.check_vote(&vote)?;
-        if size_bytes == DRAFT_SIZE {
-            // The sender offers the file again when it is finished.
-            return Err(PeerRefusal::Busy);
-        }
         self.transfer = None;
         self.raft.state().loader().discard().await;
         let (incoming, path) = (self.incoming.clone(), parts::path(&self.incoming, &id));

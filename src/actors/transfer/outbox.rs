@@ -1,7 +1,7 @@
 //! The snapshots that this node is sending, one for each receiver.
 //!
 //! A snapshot stays open after an interruption, so that the next attempt resumes it. It is a stream
-//! unless the receiver runs an earlier release, or its last stream was invalidated by a compaction.
+//! unless the receiver's last stream was invalidated by a compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,9 +107,11 @@ impl Outbox {
         target: &PeerConnection,
         least: u64,
     ) -> Result<OpenSnapshot, SendError> {
-        let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_TIMEOUT).await?);
+        let node = target.node_id();
+        // Opening an export flushes the state, which is wasted on a node that is down.
+        target.status(PIECE_TIMEOUT).await?;
         crash_point("seeding.before_export");
-        if has_streams && let Some(export) = self.open_stream(node, least).await? {
+        if let Some(export) = self.open_stream(node, least).await? {
             return Ok(OpenSnapshot::Stream(export));
         }
         let file = match self.source_of(node) {
@@ -120,8 +122,7 @@ impl Outbox {
         Ok(OpenSnapshot::File(file))
     }
 
-    /// Like [`open`](Self::open), for a node that supports streams. Returns `None` if it needs a
-    /// file.
+    /// Like [`open`](Self::open), but returns `None` if the node needs a file.
     pub async fn open_stream(
         &self,
         node: NodeId,

@@ -64,9 +64,7 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
     least: Option<u64>,
     is_confirmed: impl FnOnce(&SnapshotHeader) -> F,
 ) -> Result<Prepared, FetchError> {
-    if peer.has_streams(CALL_TIMEOUT).await?
-        && let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_TIMEOUT).await?
-    {
+    if let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_TIMEOUT).await? {
         discard(directory);
         if !is_confirmed(&loader.header(&head)?).await {
             return Err(FetchError::Contradicted);

@@ -156,11 +156,6 @@ impl PeerDialer {
             Ok((_, remote, _)) if is_own || self.verify(target, &remote).is_ok() => {
                 Occupant::OtherProcess
             }
-            // Releases before 0.4 refuse a copy of themselves.
-            Err(ConnectError::Handshake {
-                source: HandshakeError::Refused(Refusal::StaleStart { .. }),
-                ..
-            }) if is_own => Occupant::OtherProcess,
             Ok(_) | Err(_) => Occupant::Nobody,
         }
     }

@@ -262,6 +262,7 @@ pub const REFUSAL_REASONS: &[&str] = &[
     "not_that_node",
     "other_certificate",
     "other_incarnation",
+    "outdated_peer",
     "signature_does_not_match",
     "stale_start",
     "time_too_skewed",

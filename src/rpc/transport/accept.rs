@@ -11,8 +11,8 @@ use super::frame_authenticator::{
     check_date,
 };
 use super::handshake::{
-    HandshakeError, HandshakeResponse, Hello, Identity, NodeInfo, PROTOCOL_VERSION, Proof,
-    Received, body_of, decode_hello, decode_proof, encode, receive,
+    HandshakeError, HandshakeResponse, Hello, Identity, NodeInfo, PEER_PROTOCOL_VERSION_MIN,
+    PROTOCOL_VERSION, Proof, Received, body_of, decode_hello, decode_proof, encode, receive,
 };
 use super::refusal::Refusal;
 use crate::auth::session::{FrameSigner, ResponseMac, Transcript, server_proof};
@@ -185,6 +185,9 @@ fn check_hello_of<'a>(
     }
     let hello = decode_hello(&received.body).map_err(|_| Refusal::Malformed)?;
     check_hello.check_hello(&hello)?;
+    if hello.peer().is_some() && received.version < PEER_PROTOCOL_VERSION_MIN {
+        return Err(Refusal::OutdatedPeer);
+    }
     let (cluster_name, access_key_id) = match &hello {
         Hello::SignedClient { cluster_name, access_key_id, .. }
         | Hello::SignedPeer { cluster_name, access_key_id, .. } => {
@@ -368,6 +371,39 @@ mod tests {
         let refusal = Refusal::NewerProtocol { newest: PROTOCOL_VERSION };
         assert_eq!(response, encode_handshake_response(&HandshakeResponse::Refused(refusal)));
         assert!(matches!(accepted, Err(AcceptError::Refused(Refusal::NewerProtocol { .. }))));
+    }
+
+    #[tokio::test]
+    async fn releases_before_the_previous_one_connect_as_clients_but_not_as_peers() {
+        use crate::rpc::transport::{ConnectError, Lane, PeerHello, dial};
+        let Identity { cluster_id, node_id, incarnation, claim } = IDENTITY;
+        let (expected_node_id, lane) = (node_id, Lane::Control);
+        let peer = Hello::Peer(PeerHello {
+            cluster_id,
+            node_id,
+            incarnation,
+            claim,
+            expected_node_id,
+            lane,
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound").to_string();
+        for version in [2, 3] {
+            let client = encode(version, &Hello::Client { cluster_id: None });
+            assert!(response_to(&client).await.1.is_ok());
+            let (_, accepted) = response_to(&encode(version, &peer)).await;
+            assert!(matches!(accepted, Err(AcceptError::Refused(Refusal::OutdatedPeer))));
+
+            let old_node = async {
+                let (mut socket, _) = listener.accept().await.expect("a connection");
+                refuse(&mut socket, IDENTITY, WAIT, Refusal::NewerProtocol { newest: version })
+                    .await
+            };
+            let (dialed, _) =
+                tokio::join!(Box::pin(dial(&address, &peer, None, None, WAIT)), old_node);
+            let Err(error @ ConnectError::Handshake { .. }) = dialed else { panic!("not refused") };
+            assert!(error.to_string().contains("run 0.4 on every member first"), "{error}");
+        }
     }
 
     #[tokio::test]

@@ -11,7 +11,8 @@ use super::frame_authenticator::{FrameAuthenticator, PassThrough};
 use super::frames::{AuthenticatedFrames, FrameLimits};
 use super::greet_signed::greet_signed_in;
 use super::handshake::{
-    HandshakeError, Hello, Identity, NodeInfo, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, greet_in,
+    HandshakeError, Hello, Identity, NodeInfo, PEER_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION,
+    PROTOCOL_VERSION_MIN, greet_in,
 };
 use super::limits::{
     CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT, PEER_CONNECT_TIMEOUT,
@@ -118,6 +119,13 @@ pub(in crate::rpc) async fn dial(
                 source: HandshakeError::Refused(Refusal::TlsRequired),
                 ..
             }) if used.is_none() && tls.is_some() => used = tls,
+            Err(ConnectError::Handshake {
+                source: HandshakeError::Refused(Refusal::NewerProtocol { newest }),
+                address,
+            }) if hello.peer().is_some() && newest < PEER_PROTOCOL_VERSION_MIN => {
+                let source = HandshakeError::Refused(Refusal::OutdatedPeer);
+                return Err(ConnectError::Handshake { address, source });
+            }
             Err(ConnectError::Handshake {
                 source: HandshakeError::Refused(Refusal::NewerProtocol { newest }),
                 ..

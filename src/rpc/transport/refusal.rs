@@ -121,6 +121,13 @@ pub enum Refusal {
         /// The node's address in the membership.
         address: String,
     },
+    /// The other node's release is older than the previous one.
+    #[error(
+        "the peer runs release 0.3 or older, which cannot be in one cluster with this release; run \
+         0.4 on every member first, this one included, or stop all members and start this release \
+         on each"
+    )]
+    OutdatedPeer,
 }
 
 impl Refusal {
@@ -134,6 +141,7 @@ impl Refusal {
             | Self::OtherIncarnation { .. }
             | Self::StaleStart { .. }
             | Self::OtherCertificate { .. }
+            | Self::OutdatedPeer
             | Self::PeersOnly
             | Self::ClientsOnly
             | Self::Malformed
@@ -164,6 +172,7 @@ impl Refusal {
             Self::NotReady => "not_ready",
             Self::StaleStart { .. } => "stale_start",
             Self::OtherCertificate { .. } => "other_certificate",
+            Self::OutdatedPeer => "outdated_peer",
         }
     }
 }

@@ -37,6 +37,7 @@ impl Rejection {
                 | Refusal::SignatureDoesNotMatch
                 | Refusal::WrongClusterName { .. }
                 | Refusal::TlsRequired
+                | Refusal::OutdatedPeer
                 | Refusal::OtherCertificate { .. },
             ) => Some(Self::Authentication),
             _ => None,

@@ -10,15 +10,12 @@
 //!   it does respond. So no update, not even to a wrong address, cuts off a running member.
 //! - The fallback is set before the listed address, which may be the one in use, is replaced.
 
-use std::collections::BTreeSet;
-
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesOrdered;
 use tokio::time::Instant;
 
-use super::rules::{self, Refusal};
-use super::voters::{change, member, refused, roles, stable_view};
+use super::rules::Refusal;
+use super::voters::{change, member, refused, stable_view};
 use crate::actors::membership::context::MembershipContext;
 use crate::actors::raft::MembershipChange;
 use crate::rpc::peer::Occupant;
@@ -66,35 +63,17 @@ async fn check_move(
     moving: &Member,
     to: &str,
 ) -> Result<(), RequestError> {
-    let registry = context.members.node_registry();
-    let is_older = |it: &&Member| registry.format_of(it.id) < context.members.reads_format();
-    let older = members.iter().find(is_older).filter(|_| moving.role == MemberRole::Voter);
     let owner = members.iter().find(|member| member.peer_addr == to);
     let is_joining = moving.role == MemberRole::Joining;
-    if older.is_none() && owner.is_none() && !is_joining || responds(context, moving.id, to).await {
+    if owner.is_none() && !is_joining || responds(context, moving.id, to).await {
         return Ok(());
     }
-    if is_joining {
-        return Err(Refusal::Joining(moving.id).into());
-    }
-    if let Some(Member { id, name, .. }) = owner {
-        return Err(refused(format!(
+    match owner {
+        Some(Member { id, name, .. }) if !is_joining => Err(refused(format!(
             "member {id} ({name}) is already at {to}; choose another address, or move it first"
-        )));
+        ))),
+        _ => Err(Refusal::Joining(moving.id).into()),
     }
-    // An older release has no fallback: it finds only the members at their listed addresses.
-    let roles = roles(context, &context.members.view());
-    let others = members.iter().filter(|it| it.id != moving.id && roles.voters.contains(&it.id));
-    let probes =
-        others.map(async |it| responds(context, it.id, &it.peer_addr).await.then_some(it.id));
-    let found: BTreeSet<_> = join_all(probes).await.into_iter().flatten().collect();
-    rules::check_quorum(&roles.voters, &roles, &found, false).map_err(|_| {
-        refused(format!(
-            "member {} runs an older release, and would find no quorum at the listed addresses; \
-             restart the members that were updated at their new addresses, or upgrade it first",
-            older.map_or("", |member| &member.name)
-        ))
-    })
 }
 
 /// Makes the fallback an address at which the member responds, if there is one.

@@ -22,7 +22,6 @@ use super::propose::{late, unknown};
 use crate::rpc::peer::{
     AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, Lane, PeerCallError, PeerConnection,
 };
-use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::{NodeId, RequestError};
 
 /// How long the response to a forwarded write waits for this node to apply the write too. A node
@@ -40,11 +39,8 @@ impl Writes {
         write: &ForwardedWrite,
         deadline: Instant,
     ) -> Attempt {
-        // The leader may run an older release until the upgrade is finished.
-        let format = self.engine.node_registry().written_format();
-        let is_batched = format >= COMMAND_FORMAT_4 && may_batch(write);
         let _awaits = self.replication.await_commits();
-        let attempt = match is_batched
+        let attempt = match may_batch(write)
             .then(|| self.forwards.push_write(&leader, write, deadline))
             .flatten()
         {
