@@ -25,6 +25,10 @@ pub(crate) enum Fault {
     LeaseEndsEarly,
     /// A leader whose disk hangs keeps leading.
     HungLeaderStays,
+    /// A leader to which the other members cannot connect keeps leading.
+    UnreachableLeaderStays,
+    /// A slow follower keeps the leader from purging its log.
+    SlowFollowerHoldsLog,
     /// Elections do not allow for the time that a slow disk takes to save a vote.
     ElectionIgnoresDisk,
     /// A member without a leader rejects peers that it does not know.
@@ -37,7 +41,7 @@ pub(crate) enum Fault {
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::StaleReadIndex,
         Self::DroppedJournalTail,
         Self::NoChecksum,
@@ -45,6 +49,8 @@ impl Fault {
         Self::ClockRunsOn,
         Self::LeaseEndsEarly,
         Self::HungLeaderStays,
+        Self::UnreachableLeaderStays,
+        Self::SlowFollowerHoldsLog,
         Self::ElectionIgnoresDisk,
         Self::StaleMemberRefuses,
         Self::SilentWatch,
@@ -60,6 +66,8 @@ impl Fault {
             Self::ClockRunsOn => "clock-runs-on",
             Self::LeaseEndsEarly => "lease-ends-early",
             Self::HungLeaderStays => "hung-leader-stays",
+            Self::UnreachableLeaderStays => "unreachable-leader-stays",
+            Self::SlowFollowerHoldsLog => "slow-follower-holds-log",
             Self::ElectionIgnoresDisk => "election-ignores-disk",
             Self::StaleMemberRefuses => "stale-member-refuses",
             Self::SilentWatch => "silent-watch",

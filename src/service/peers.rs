@@ -11,6 +11,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tarpc::ServerError;
 use tokio::time::Instant;
@@ -201,6 +202,7 @@ impl PeerCalls {
                 Response::StateDiffers(Ok(()))
             }
             Request::Knows { node_id } => Response::Knows(Ok(self.members.knows(node_id))),
+            Request::Reaches { node_id } => boxed!(Reaches, raft.reaches(node_id).map(Ok)),
             Request::LastVote {} => Response::LastVote(raft.last_vote()),
             Request::Health {} => Response::Health(Ok(self.members.own_health())),
             Request::Rates {} => Response::Rates(Ok(self.metrics.rates())),

@@ -281,3 +281,20 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     }
     assert_eq!(seen, written);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_other_members_serve_while_the_leaders_peer_port_is_unreachable() {
+    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    for link in [Link::Cut, Link::Silent, Link::Delayed(Duration::from_secs(5))] {
+        let leader = cluster.leader().await;
+        proxies[leader].set(link);
+        for other in [(leader + 1) % 3, (leader + 2) % 3] {
+            let (client, value) = (cluster.client_of(other), format!("{link:?} {other}"));
+            client.put("key", value.clone()).await.expect("put");
+            assert_eq!(client.get("key").await.expect("read").expect("it exists").value, value);
+        }
+        assert_ne!(cluster.leader().await, leader, "{link:?}");
+        proxies[leader].set(Link::Open);
+        cluster.wait_converged().await;
+    }
+}

@@ -12,6 +12,11 @@ const ONE_WAY_LATENCY: Duration = Duration::from_millis(125);
 
 /// Starts three nodes that reach each other only through proxies.
 pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
+    configured_behind_proxies(link, "").await
+}
+
+/// Like [`behind_proxies`], with more settings for every node.
+pub async fn configured_behind_proxies(link: Link, settings: &str) -> (Cluster, Vec<Proxy>) {
     let mut cluster = Cluster::new(3);
     let mut proxies = Vec::new();
     for node in &cluster.nodes {
@@ -27,7 +32,7 @@ pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
         .collect();
     for (node, proxy) in cluster.nodes.iter_mut().zip(&proxies) {
         node.set_initial_cluster(&initial_members.join(","));
-        node.set_config(&format!("advertise_peer = \"{}\"\n", proxy.address));
+        node.set_config(&format!("advertise_peer = \"{}\"\n{settings}", proxy.address));
     }
     cluster.start_all();
     (cluster, proxies)

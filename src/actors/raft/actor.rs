@@ -78,6 +78,7 @@ impl ChildActor for RaftActor {
         tasks.run_loop("failover", election.clone().campaign_when_leaderless());
         tasks.run_loop("heartbeats", election.clone().send_heartbeats());
         tasks.run_loop("leader-health", members.clone().lead_while_healthy());
+        tasks.run_loop("connectivity", members.clone().lead_while_connected());
         tasks.run_loop("quorum", members.clone().track_quorum());
         tasks.run_loop("early-votes", election.clone().request_votes_early());
         tasks.run_loop("log-purge", snapshots.clone().purge_log(config));

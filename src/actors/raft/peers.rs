@@ -98,6 +98,11 @@ impl RaftPeers {
         self.parts.election.last_vote()
     }
 
+    /// Returns whether a member responds on this node's connections to it.
+    pub async fn reaches(&self, node: NodeId) -> bool {
+        self.parts.members.reaches(node).await
+    }
+
     /// Returns this node's status.
     pub fn status(&self) -> NodeStatus {
         RaftHandle { parts: self.parts.clone() }.status()

@@ -27,7 +27,6 @@ use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, Snapsh
 use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
-use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::member_health::NodeHealth;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
@@ -58,6 +57,13 @@ pub enum PeerCallError {
     /// The peer responded with the error of a request.
     #[error(transparent)]
     Request(#[from] RequestError),
+}
+
+impl PeerCallError {
+    /// Returns whether the peer sent this error, which shows that the connection works.
+    pub fn is_response(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Request(_))
+    }
 }
 
 /// One lane to one peer. Clones share the connection.
@@ -99,11 +105,6 @@ impl PeerConnection {
     pub async fn is_refused(&self, wait: Duration) -> bool {
         let tried = self.link.addresses.iter().map(|address| is_refused(address, wait));
         join_all(tried).await.into_iter().all(|refused| refused)
-    }
-
-    /// Returns whether the peer's release sends and receives snapshots as streams.
-    pub async fn has_streams(&self, timeout: Duration) -> Result<bool, PeerCallError> {
-        Ok(self.status(timeout).await?.reads_format >= COMMAND_FORMAT_4)
     }
 
     /// Returns the peer's ID.
@@ -255,7 +256,8 @@ calls! {
     stream_open(least_index: u64) -> Option<StreamHead>;
     /// Reads a piece of an export.
     stream_read(request: StreamRead) -> StreamPiece, bytes = SNAPSHOT_CHUNK_BYTES_MAX;
-    /// Returns the peer's health report. Release 0.2 closes the connection when it receives this
-    /// call.
+    /// Returns the peer's health report.
     health() -> NodeHealth;
+    /// Returns whether a member responds to the peer.
+    reaches(node_id: NodeId) -> bool;
 }

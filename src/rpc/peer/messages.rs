@@ -137,19 +137,6 @@ pub struct SnapshotOffer {
     pub digest: [u8; 32],
 }
 
-/// The size in the offer of a draft: a file that release 0.3 sends while it writes it.
-pub(crate) const DRAFT_SIZE: u64 = u64::MAX;
-
-/// Tells the receiver of a draft the digest of the finished snapshot.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotRename {
-    /// The placeholder digest under which the draft was offered.
-    pub draft: [u8; 32],
-    /// The digest of the finished file.
-    pub digest: [u8; 32],
-}
-
 /// Announces a snapshot that is about to be streamed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamOffer {
@@ -265,17 +252,17 @@ service_table!(PeerRequest => PeerResponse {
     Rates()                  "rates"            Reads,
     LastVote()               "last_vote"        Essential,
     Health()                 "health"           Reads,
-    SnapshotRename(request)  "snapshot_rename"  Essential,
+    SnapshotRename()         "snapshot_rename"  Essential,
     ProposeBatch(writes)     "propose_batch"    Changes,
     StreamOffer(request)     "stream_offer"     Essential,
     StreamPiece(piece)       "stream_piece"     Essential,
     StreamOpen(least_index)  "stream_open"      Reads,
     StreamRead(request)      "stream_read"      Reads,
+    Reaches(node_id)         "reaches"          Reads,
 });
 
 counts_nothing!(
     [u8; 32],
-    SnapshotRename,
     Option<LogId>,
     Vote,
     Option<Vote>,
@@ -424,10 +411,10 @@ pub trait Peer {
     async fn last_vote() -> Result<Option<Vote>, PeerRefusal>;
     /// Returns the node's report on its backups, certificates and cluster key.
     async fn health() -> Result<NodeHealth, RequestError>;
-    /// Ends a draft of release 0.3. Always refused, like the draft itself.
-    async fn snapshot_rename(request: SnapshotRename) -> Result<(), PeerRefusal>;
+    /// No longer used. It keeps its place, because calls are numbered by position.
+    async fn snapshot_rename() -> Result<(), PeerRefusal>;
 
-    /// Proposes several small writes. Releases before 0.4 have neither this call nor the later ones.
+    /// Proposes several small writes.
     async fn propose_batch(writes: Vec<BatchedWrite>) -> Result<BatchOutcomes, RequestError>;
     /// Offers a stream, and returns where it begins or resumes. `snapshot_install` ends it.
     async fn stream_offer(request: StreamOffer) -> Result<StreamCursor, PeerRefusal>;
@@ -438,4 +425,8 @@ pub trait Peer {
     async fn stream_open(least_index: u64) -> Result<Option<StreamHead>, RequestError>;
     /// Reads a piece of such an export.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
+
+    /// Returns whether a member responds on this node's control and append lanes to it. Release 0.4
+    /// does not have this call.
+    async fn reaches(node_id: NodeId) -> Result<bool, RequestError>;
 }

@@ -22,9 +22,6 @@ pub use calls::{PeerCallError, PeerConnection};
 pub use connections::{AddressBook, PeerConnections};
 pub use dialer::{NoPeerObserver, Occupant, PeerDialer, PeerObserver};
 pub use incarnations::{Caller, Incarnations};
-pub(crate) use messages::DRAFT_SIZE;
-#[doc(hidden)]
-pub use messages::SnapshotRename;
 pub use messages::{
     AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
     HashReport, Peer, PeerClient, PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk,

@@ -72,6 +72,14 @@ pub enum Kind {
     /// Cut off from the other nodes together with one of them.
     Split,
     Delay,
+    /// The connections that other nodes open to it carry nothing. Its own connections work.
+    CutAccepted,
+    /// The connections that it opens to other nodes carry nothing. Theirs to it work.
+    CutDialed,
+    /// Like [`Self::CutAccepted`], but those connections are only slow.
+    DelayAccepted,
+    /// Like [`Self::CutDialed`], but those connections are only slow.
+    DelayDialed,
     ResetConnections,
     SlowDisk,
     HungDisk,
@@ -312,8 +320,20 @@ fn faults(rng: &mut Rng) -> Vec<Fault> {
         }
         _ => {}
     }
+    add_one_sided(&mut faults);
     add_moves(&mut faults);
     faults
+}
+
+/// Ends half of the plans whose faults all heal with a one-sided fault that does not.
+fn add_one_sided(faults: &mut Vec<Fault>) {
+    use Kind::{CutAccepted, CutDialed, DelayAccepted, DelayDialed};
+    let rng = &mut Rng::new(faults.last().map_or(0, |fault| fault.choices.rotate_left(1)));
+    if faults.iter().all(|fault| fault.lasts.is_some()) && rng.chance(50) {
+        let kind = *rng.one_of(&[CutAccepted, CutDialed, DelayAccepted, DelayDialed]);
+        let target = *rng.one_of(&[Target::Leader, Target::Leader, Target::Follower]);
+        add(faults, rng, FAULTS_UNTIL + 10 * SECOND, None, kind, target);
+    }
 }
 
 /// Adds address changes to a quarter of the plans.

@@ -19,7 +19,7 @@ struct Planted {
     may_trigger: fn(&Plan) -> bool,
 }
 
-const ALL: [Planted; 7] = [
+const ALL: [Planted; 9] = [
     Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
     Planted {
         name: "lease-ends-early",
@@ -31,6 +31,20 @@ const ALL: [Planted; 7] = [
         name: "hung-leader-stays",
         seeds: 2_000,
         may_trigger: |plan| plan.bulk_bytes > 0 && plan.has(&[Kind::HungDisk], NEVER),
+    },
+    Planted {
+        name: "unreachable-leader-stays",
+        seeds: 500,
+        may_trigger: |plan| plan.members > 2 && plan.has(&[Kind::CutAccepted], NEVER),
+    },
+    Planted {
+        name: "slow-follower-holds-log",
+        seeds: 4_000,
+        may_trigger: |plan| {
+            plan.members > 2
+                && plan.settings.contains("append_entries_max = 8")
+                && plan.has(&[Kind::SlowDisk], NEVER)
+        },
     },
     Planted {
         name: "election-ignores-disk",

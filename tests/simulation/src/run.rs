@@ -150,6 +150,7 @@ impl Run {
         let now = scheduler::now();
         if now >= self.compare_at {
             self.cluster.compare_hashes();
+            self.cluster.check_purges(self.pause_max());
             self.compare_at = now + SECOND;
         }
         if !self.cluster.has_healthy_majority() {
@@ -230,9 +231,27 @@ impl Run {
             (seen.min() > Some(since.max(cluster.last_disturbed))).then_some(())
         });
         if self.cluster.has_faults() {
+            self.read_from_healthy_members();
             count("served beside a fault that never heals", 1);
             print_event("HEAL", "all");
             self.cluster.heal_all();
+        }
+    }
+
+    /// The probes may be served by a faulty leader alone. A client that knows only the healthy
+    /// members must be served too.
+    fn read_from_healthy_members(&mut self) {
+        let slots: Vec<_> = self.cluster.healthy().map(|node| node.slot).collect();
+        let (endpoints, limit) = (self.cluster.endpoints.clone(), self.pause_max() / MILLISECOND);
+        let began = scheduler::now();
+        let read = self.complete("a read", async move {
+            endpoints.client(&slots, limit, limit / 3, false).get("absent").await
+        });
+        if let Err(error) = read
+            && self.healthy_since.max(self.cluster.last_disturbed) <= began
+        {
+            let nodes = self.cluster.describe();
+            abort("no-progress", &format!("no healthy member serves a read ({error}): {nodes}"));
         }
     }
 

@@ -40,6 +40,10 @@ pub struct Link {
     /// Blocks the TCP connections whose ephemeral port equals this modulo `STUCK_OF`. One lane
     /// between two peers then hangs while the others work.
     pub stuck: Option<u16>,
+    /// Larger packets are dropped, as on a path with a wrong MTU. 0 = unlimited.
+    pub packet_bytes_max: usize,
+    /// Affects only the connections that the sender of a packet has opened.
+    pub only_dialed: bool,
 }
 
 /// Connections are grouped by their ephemeral port modulo this.
@@ -53,6 +57,8 @@ pub const BLOCK: Link = Link {
     jitter_us: 0,
     bytes_per_second: 0,
     stuck: None,
+    packet_bytes_max: 0,
+    only_dialed: false,
 };
 
 impl Link {
@@ -62,6 +68,7 @@ impl Link {
 
     fn drops(&self, packet: &[u8], rng: &mut Rng) -> bool {
         self.block
+            || (1..packet.len()).contains(&self.packet_bytes_max)
             || self.stuck.is_some_and(|stuck| ephemeral_port(packet) % STUCK_OF == stuck)
             || (self.loss > 0 && rng.below(1000) < u64::from(self.loss))
     }
@@ -69,12 +76,18 @@ impl Link {
 
 /// Returns the higher port of a TCP packet, which is that of the connecting side.
 fn ephemeral_port(packet: &[u8]) -> u16 {
+    let (source, destination) = ports(packet);
+    source.max(destination)
+}
+
+/// Returns the source and the destination port of a TCP packet.
+fn ports(packet: &[u8]) -> (u16, u16) {
     let head = usize::from(packet[0] & 15) * 4;
     if packet[9] != PROTOCOL_TCP || packet.len() < head + 4 {
-        return 0;
+        return (0, 0);
     }
     let port = |at: usize| u16::from_be_bytes([packet[at], packet[at + 1]]);
-    port(head).max(port(head + 2))
+    (port(head), port(head + 2))
 }
 
 #[derive(PartialEq, Eq)]
@@ -187,6 +200,8 @@ impl Network {
             let packet = &buffer[..n];
             let Some(to) = self.destination(packet) else { continue };
             let link = self.links.read().unwrap()[from][to];
+            let is_exempt = link.only_dialed && ports(packet).0 != ephemeral_port(packet);
+            let link = if is_exempt { Link::default() } else { link };
             self.packets.fetch_add(1, Memory::Relaxed);
             if link.drops(packet, &mut rng) {
                 self.dropped.fetch_add(1, Memory::Relaxed);

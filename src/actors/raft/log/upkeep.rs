@@ -68,7 +68,11 @@ impl RaftSnapshots {
             let _ = raft.trigger().snapshot().await;
             let _ = raft.wait(Some(RETENTION_INTERVAL)).metrics(is_covered, "snapshot").await;
         }
+        // openraft purges no further than its snapshot.
+        let Some(snapshot) = self.engine.metrics().snapshot else { return };
+        let up_to = up_to.min(snapshot.index);
         let _ = raft.trigger().purge_log(up_to).await;
+        self.replication.stop_sending_up_to(up_to);
     }
 
     async fn retention_input(&self, config: &RaftConfig) -> RetentionInput {

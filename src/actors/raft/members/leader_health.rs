@@ -121,7 +121,7 @@ impl RaftMembers {
         }
     }
 
-    async fn transfer_leadership(&self, successor: NodeId, reason: &str) {
+    pub(super) async fn transfer_leadership(&self, successor: NodeId, reason: &str) {
         tracing::warn!(successor, reason, "transferring leadership");
         self.election.hand_over_to(successor, Instant::now() + HAND_OVER_TIMEOUT).await;
     }

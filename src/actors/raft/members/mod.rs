@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod changes;
+mod connectivity;
 mod formats;
 mod leader_health;
 mod list;

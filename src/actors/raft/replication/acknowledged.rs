@@ -25,6 +25,8 @@ pub struct AllAcknowledged {
     followers: Arc<Mutex<BTreeMap<NodeId, Arc<Acknowledged>>>>,
     /// Whether this leader has lost its quorum.
     pub(super) lacks_quorum: Arc<AtomicBool>,
+    /// The last index that openraft was asked to purge, or 0.
+    pub(super) purge_index: Arc<AtomicU64>,
 }
 
 impl AllAcknowledged {

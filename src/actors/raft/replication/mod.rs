@@ -14,6 +14,7 @@ mod pipeline;
 mod window;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use openraft::raft;
@@ -59,6 +60,21 @@ impl Replication {
     /// Waits for the appends in flight, and rejects new ones until the result is dropped.
     pub async fn suspend_appends(&self) -> RwLockWriteGuard<'_, ()> {
         self.install_gate.write().await
+    }
+
+    /// Stops sending the entries up to `index`, which openraft has been asked to purge.
+    ///
+    /// openraft postpones a purge while a stream still reads those entries. A follower that stays
+    /// slower than the writes would therefore make the log grow without limit. Once its stream has
+    /// failed, the purge proceeds and the follower gets a snapshot.
+    pub fn stop_sending_up_to(&self, index: u64) {
+        self.acknowledged.purge_index.fetch_max(index, Relaxed);
+    }
+
+    /// Returns the last index that openraft was asked to purge.
+    #[cfg(simulation)]
+    pub fn purge_index(&self) -> u64 {
+        self.acknowledged.purge_index.load(Relaxed)
     }
 
     /// Runs a request after which `follower` will wait to apply an entry. Appends to that follower

@@ -9,7 +9,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::stream::{Stream, unfold};
@@ -30,7 +30,7 @@ use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
     vote_from_openraft, vote_to_openraft,
 };
-use crate::failpoint::stretched;
+use crate::failpoint::{Fault, planted, stretched};
 use crate::rpc::peer::{
     self, AppendRequest, AppendResponse, Lane, PeerCallError, PeerConnection, PeerConnections,
     PeerRefusal,
@@ -82,6 +82,7 @@ impl Network {
             outbox: self.outbox.clone(),
             acknowledged: self.acknowledged.by(target),
             lacks_quorum: Arc::clone(&self.acknowledged.lacks_quorum),
+            purge_index: Arc::clone(&self.acknowledged.purge_index),
             skips_probe: false,
             log: self.log.clone(),
             state: self.state.clone(),
@@ -111,6 +112,7 @@ pub struct PeerNetwork {
     outbox: Outbox,
     acknowledged: Arc<Acknowledged>,
     lacks_quorum: Arc<AtomicBool>,
+    purge_index: Arc<AtomicU64>,
     /// Set for one heartbeat after an inconclusive probe, because two round trips may exceed the
     /// timeout.
     skips_probe: bool,
@@ -138,9 +140,7 @@ impl PeerNetwork {
         if self.lacks_quorum.load(Relaxed) && !skips_probe {
             match lane.last_vote(lane.round_trip_max()).await {
                 Ok(Some(vote)) if is_ours(vote) => return Ok(Ok(rpc.prev_log_id)),
-                Err(error @ (PeerCallError::Lost { .. } | PeerCallError::Unreachable { .. })) => {
-                    return Err(error);
-                }
+                Err(error) if !error.is_response() => return Err(error),
                 // The peer has another vote or cannot vote, so a heartbeat delays no election.
                 _ => self.skips_probe = true,
             }
@@ -311,6 +311,13 @@ impl PeerNetwork {
         mut rpc: raft::AppendEntriesRequest<TypeConfig>,
         is_near: bool,
     ) -> (bool, Rpc<AppendResult<TypeConfig>>) {
+        let first = rpc.entries.first().map(|entry| entry.log_id.index);
+        if first.is_some_and(|first| (1..=self.purge_index.load(Relaxed)).contains(&first))
+            && !planted(Fault::SlowFollowerHoldsLog)
+        {
+            let reason = "the entries that the follower needs are being purged".to_owned();
+            return (false, Err(RPCError::Network(NetworkError::from_string(reason))));
+        }
         let window = &self.acknowledged.window;
         let (count, bytes) = window.fit(rpc.entries.iter().map(entry_bytes));
         let is_whole = count == rpc.entries.len();

@@ -8,7 +8,7 @@ use super::Cluster;
 use super::node::{Node, Role, disk_of, machine_of};
 use crate::plan::{Fault, Kind, Target};
 use crate::system::machine::Disk;
-use crate::system::network::Link;
+use crate::system::network::{IsToPeerPort, Link};
 use crate::system::{MILLISECOND, NEVER, Nanos, SECOND, isolation, scheduler};
 use crate::timeline::{count, print_event};
 
@@ -29,9 +29,8 @@ pub(super) struct Active {
 }
 
 impl Active {
-    fn cuts(&self, from: usize, to: usize, nodes: usize) -> bool {
+    fn cuts(&self, from: usize, to: usize, are_nodes: bool) -> bool {
         let affects = |machine| self.slots.iter().any(|slot| machine_of(*slot) == machine);
-        let are_nodes = [from, to].iter().all(|machine| (1..=nodes).contains(machine));
         let (leaves, enters) = (affects(from), affects(to));
         match self.kind {
             Kind::Unplug | Kind::PowerOff => leaves || enters,
@@ -44,6 +43,29 @@ impl Active {
             }
             _ => false,
         }
+    }
+
+    /// Returns the effect of a one-sided fault on a packet between two nodes.
+    fn one_sided(&self, from: usize, to: usize, is_request: IsToPeerPort) -> Option<Link> {
+        let (caller, listener) = if is_request { (from, to) } else { (to, from) };
+        let (victim, is_cut) = match self.kind {
+            Kind::CutAccepted => (listener, true),
+            Kind::CutDialed => (caller, true),
+            Kind::DelayAccepted => (listener, false),
+            Kind::DelayDialed => (caller, false),
+            _ => return None,
+        };
+        let link = Link { is_cut, delay: if is_cut { 0 } else { self.slowness } };
+        self.slots.iter().any(|slot| machine_of(*slot) == victim).then_some(link)
+    }
+
+    /// Returns the effect of this fault on a packet.
+    fn link(&self, from: usize, to: usize, is_request: IsToPeerPort, nodes: usize) -> Link {
+        let are_nodes = [from, to].iter().all(|machine| (1..=nodes).contains(machine));
+        self.one_sided(from, to, is_request).filter(|_| are_nodes).unwrap_or_else(|| Link {
+            is_cut: self.cuts(from, to, are_nodes),
+            delay: self.delay(from, to),
+        })
     }
 
     fn delay(&self, from: usize, to: usize) -> Nanos {
@@ -180,12 +202,12 @@ impl Cluster {
 
     pub(super) fn apply_faults(&mut self) {
         let (active, plan) = (&self.active, &self.plan);
-        self.executor.network.set_links(|from, to| Link {
-            is_cut: active.iter().any(|fault| fault.cuts(from, to, plan.slots)),
-            delay: active
-                .iter()
-                .map(|fault| fault.delay(from, to))
-                .fold(plan.link_delay, Nanos::max),
+        self.executor.network.set_links(|from, to, is_request| {
+            let links = active.iter().map(|fault| fault.link(from, to, is_request, plan.slots));
+            links.fold(Link { is_cut: false, delay: plan.link_delay }, |sum, link| Link {
+                is_cut: sum.is_cut || link.is_cut,
+                delay: sum.delay.max(link.delay),
+            })
         });
         for slot in 0..plan.slots {
             let slow = self.faults_of(slot).filter(|fault| fault.kind == Kind::SlowDisk);

@@ -6,6 +6,7 @@ use chainfire::actors::NodeHandles;
 use chainfire::types::NodeRole;
 
 use super::Cluster;
+use crate::system::{Nanos, scheduler};
 use crate::timeline::{abort, count, print_event};
 
 impl Cluster {
@@ -34,6 +35,22 @@ impl Cluster {
                 |it: &Arc<NodeHandles>| it.raft.member_ids().iter().any(|id| node.id == Some(*id));
             if members.iter().any(is_listed) {
                 abort("unseeded-learner", &format!("{} is a member and has no state", node.name));
+            }
+        }
+    }
+
+    /// Ends the run if a healthy node has not purged its log within `limit` of deciding to.
+    pub fn check_purges(&mut self, limit: Nanos) {
+        let now = scheduler::now();
+        for index in 0..self.nodes.len() {
+            let is_faulty = self.is_faulty(self.nodes[index].slot);
+            let node = &mut self.nodes[index];
+            let (wanted, purged) = node.handles().map_or((0, 0), |it| it.raft.purge_progress());
+            let (pending, since) = node.pending_purge;
+            if is_faulty || purged >= pending.min(wanted) {
+                node.pending_purge = (wanted, now);
+            } else if now > since + limit {
+                abort("log-limit", &format!("{} does not purge up to entry {pending}", node.name));
             }
         }
     }

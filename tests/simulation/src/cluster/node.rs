@@ -49,6 +49,8 @@ pub struct Node {
     pub moving: Option<Move>,
     /// Whether the operator has given it a wrong address.
     pub was_misaddressed: bool,
+    /// An index up to which it has decided to purge its log, and since when that is pending.
+    pub pending_purge: (u64, Nanos),
     /// Its own settings, in TOML.
     settings: String,
     /// The number of restarts. The directory is renamed for each, so that threads of an earlier
@@ -111,6 +113,7 @@ impl Node {
             peer_port: PEER_PORT,
             moving: None,
             was_misaddressed: false,
+            pending_purge: (0, now),
             settings,
             starts: 0,
             process: None,

@@ -16,6 +16,9 @@ use turmoil_net::{
 
 use super::{NEVER, Nanos, scheduler};
 
+/// Whether a packet goes to a peer port. Other packets between nodes are responses.
+pub type IsToPeerPort = bool;
+
 /// One direction between two machines.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Link {
@@ -42,8 +45,8 @@ const SMALL_BYTES: usize = 4_096;
 pub struct Network {
     sockets: EnterGuard,
     hosts: Vec<HostId>,
-    /// By source and destination.
-    links: Vec<Vec<Link>>,
+    /// By source, destination and [`IsToPeerPort`].
+    links: Vec<Vec<[Link; 2]>>,
     /// Keyed by arrival time and sequence number.
     in_flight: BTreeMap<(Nanos, u64), Packet>,
     /// Packets on cut links, each with the time at which its connection times out.
@@ -57,6 +60,10 @@ pub struct Network {
 
 pub fn address(machine: usize) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, machine as u8).into()
+}
+
+fn is_peer_port(address: SocketAddr) -> bool {
+    address.port() == PEER_PORT || PEER_PORTS.contains(&address.port())
 }
 
 fn machine_at(address: IpAddr) -> usize {
@@ -102,7 +109,7 @@ impl Network {
         Self {
             sockets: net.enter(),
             hosts,
-            links: vec![vec![Link::default(); machines]; machines],
+            links: vec![vec![[Link::default(); 2]; machines]; machines],
             in_flight: BTreeMap::new(),
             held: Vec::new(),
             flows: HashMap::new(),
@@ -117,9 +124,12 @@ impl Network {
     }
 
     /// Sets every link from its source and destination.
-    pub fn set_links(&mut self, link: impl Fn(usize, usize) -> Link) {
+    pub fn set_links(&mut self, link: impl Fn(usize, usize, IsToPeerPort) -> Link) {
         for (from, links) in self.links.iter_mut().enumerate() {
-            links.iter_mut().enumerate().for_each(|(to, old)| *old = link(from, to));
+            links
+                .iter_mut()
+                .enumerate()
+                .for_each(|(to, old)| *old = [false, true].map(|it| link(from, to, it)));
         }
         for (timeout, packet) in std::mem::take(&mut self.held) {
             self.deliver(packet, timeout);
@@ -133,8 +143,7 @@ impl Network {
             *timeout = NEVER;
             let (from, to, segment) = parts(packet);
             let (sender, other) = if segment.payload.is_empty() { (to, from) } else { (from, to) };
-            let is_peer = other.port() == PEER_PORT || PEER_PORTS.contains(&other.port());
-            if is_peer && !segment.flags.syn {
+            if is_peer_port(other) && !segment.flags.syn {
                 self.sockets.deliver(reset(sender, other));
             }
         }
@@ -203,5 +212,6 @@ impl Network {
 
     fn link(&self, packet: &Packet) -> Link {
         self.links[machine_at(packet.src)][machine_at(packet.dst)]
+            [usize::from(is_peer_port(parts(packet).1))]
     }
 }

@@ -46,6 +46,16 @@ pub enum Fault {
     Deaf,
     /// The other members receive nothing from it.
     Mute,
+    /// The other members cannot connect to it. Its own connections to them work.
+    Unreachable,
+    /// It cannot connect to the other members. Their connections to it work.
+    CannotDial,
+    /// Like [`Self::Unreachable`], but those connections are only slow.
+    SlowToReach,
+    /// Like [`Self::CannotDial`], but those connections are only slow.
+    SlowToDial,
+    /// Its large packets to the other members are lost, so heartbeats arrive and entries do not.
+    WrongMtu,
     Thin,
     /// It returns behind a thin link, and must catch up.
     ThinBacklog,
@@ -78,6 +88,16 @@ pub const ROWS: &[Row] = &[
     follower("deaf-follower", Fault::Deaf),
     leader("mute-leader", Fault::Mute),
     follower("mute-follower", Fault::Mute),
+    leader("unreachable-leader", Fault::Unreachable),
+    follower("unreachable-follower", Fault::Unreachable),
+    leader("cannot-dial-leader", Fault::CannotDial),
+    follower("cannot-dial-follower", Fault::CannotDial),
+    leader("slow-to-reach-leader", Fault::SlowToReach),
+    follower("slow-to-reach-follower", Fault::SlowToReach),
+    leader("slow-to-dial-leader", Fault::SlowToDial),
+    follower("slow-to-dial-follower", Fault::SlowToDial),
+    leader("wrong-mtu-leader", Fault::WrongMtu),
+    follower("wrong-mtu-follower", Fault::WrongMtu),
     leader("thin-link-leader", Fault::Thin),
     follower("thin-link-follower", Fault::ThinBacklog),
     follower("slept", Fault::Slept),
@@ -99,7 +119,7 @@ impl Fault {
     /// The largest value that the clients write. A thin link must be able to carry the load.
     pub fn value_bytes_max(self) -> usize {
         match self {
-            Self::Thin | Self::ThinBacklog | Self::RemovedInRepair => 16 * 1_024,
+            Self::Thin | Self::ThinBacklog | Self::RemovedInRepair | Self::WrongMtu => 16 * 1_024,
             _ => VALUE_BYTES_MAX,
         }
     }
@@ -113,6 +133,8 @@ impl Fault {
         }
         scenario.c.fault(format!("the fault begins on n{victim}"));
         let (open, thin) = (Link::default(), thin());
+        let [blocked_calls, slow_calls] =
+            [BLOCK, Link::slow(3_000_000, 0)].map(|link| Link { only_dialed: true, ..link });
         match self {
             Self::HungDisk => scenario.c.slow_disk(victim, 3_600),
             Self::FrozenDisk => scenario.hang = Some(scenario.c.freeze_disk(victim)?),
@@ -120,6 +142,11 @@ impl Fault {
             Self::CutOff => scenario.set_links(BLOCK, BLOCK),
             Self::Deaf => scenario.set_links(BLOCK, open),
             Self::Mute => scenario.set_links(open, BLOCK),
+            Self::Unreachable => scenario.set_links(blocked_calls, open),
+            Self::CannotDial => scenario.set_links(open, blocked_calls),
+            Self::SlowToReach => scenario.set_links(slow_calls, open),
+            Self::SlowToDial => scenario.set_links(open, slow_calls),
+            Self::WrongMtu => scenario.set_links(open, Link { packet_bytes_max: 1_400, ..open }),
             Self::Thin => scenario.set_links(thin, thin),
             Self::ThinBacklog => scenario.c.kill(victim),
             Self::Slept => scenario.sleep_through_replacement().await?,
