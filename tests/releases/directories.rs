@@ -56,6 +56,37 @@ fn a_stopped_and_a_killed_node_of_0_3_open_and_finish_the_upgrade() {
     }
 }
 
+#[test]
+fn nodes_of_0_4_open_whether_or_not_their_last_upgrade_was_finished() {
+    for origin in ["", "unfinished-", "finished-"] {
+        for end in ["stopped", "killed"] {
+            let mut site = open(&format!("9422d78-{origin}{end}"));
+            site.run('a', "upgrade finish");
+            site.run('a', "put newest value");
+            site.kill_all();
+            site.start("a");
+            assert_eq!(site.run('a', "get new --prefix")["count"], 2);
+            assert_password('a');
+        }
+    }
+}
+
+#[test]
+fn a_takeover_that_0_4_began_is_completed_from_every_step() {
+    let mut site = UnpackedFixture::unpack("9422d78-takeover");
+    let steps = Vec::from_iter(std::fs::read_dir(site.path("steps")).expect("listed").flatten());
+    assert_eq!(steps.len(), 8);
+    for step in steps {
+        println!("step {}", step.file_name().display());
+        std::fs::rename(step.path(), site.path("a")).expect("renamed");
+        site.start_as_etcd('a');
+        assert_contents(&site, 'a');
+        assert_password('a');
+        site.kill_all();
+        std::fs::remove_dir_all(site.path("a")).expect("removed");
+    }
+}
+
 /// A staged delete is a large delete that is written to disk in steps. The node was killed between
 /// two of them.
 #[test]

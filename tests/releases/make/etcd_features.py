@@ -1,4 +1,4 @@
-"""Scenarios that need etcd and etcdctl: exact imports, and `etcdctl auth enable`."""
+"""Scenarios that need etcd and etcdctl: exact imports, `auth enable` and takeovers."""
 
 import shutil
 import subprocess
@@ -11,6 +11,8 @@ from tests.releases.make.nodes import Site, address
 
 # The source of an import uses the ports of node e.
 SOURCE = "e"
+# The crash points of a takeover. A member is fenced first as a voter, and then as the winner.
+TAKEOVER_STEPS = ["converted", "recorded", "before_fence", "fenced", "fenced:2", "filled", "created"]
 
 
 def etcdctl(site: Site, name: str, line: str, *, user: str = "root:root") -> bool:
@@ -86,15 +88,47 @@ def imported(site: Site) -> None:
     end_with_later_source(site)
 
 
+def start_as_etcd(site: Site, crash_point: str = "none") -> None:
+    """Start node a with etcd's flags."""
+    (site.root / "native.toml").write_text(f'listen_client = "{address("a")}"\n')
+    (site.root / "run/a").mkdir(exist_ok=True)
+    program = ["env", f"CHAINFIRE_CRASH_POINT={crash_point}", str(site.binary), "etcd"]
+    own = ["--cluster-key=keys/cluster-key.toml", "--chainfire-config=native.toml"]
+    site.nodes["a"] = site.spawn([*program, *etcd_flags("a", "a"), *own], "a")
+
+
 def authenticated(site: Site) -> None:
     """Stop `chainfire etcd` after `auth enable`, and save its snapshot with etcdctl."""
-    (site.root / "native.toml").write_text(f'listen_client = "{address("a")}"\n')
-    (site.root / "run/a").mkdir()
-    own = ["--cluster-key=keys/cluster-key.toml", "--chainfire-config=native.toml"]
-    site.nodes["a"] = site.spawn([str(site.binary), "etcd", *etcd_flags("a", "a"), *own], "a")
+    start_as_etcd(site)
     wait_for("the root user", lambda: site.attempt("whoami").returncode == 0)
     write_history(site, 6)
     enable_authentication(site, "a")
     change(site, "a", ["snapshot save etcd.db"])
     record(site)
     site.stop("a", kill=False)
+
+
+def takeover(site: Site) -> None:
+    """Kill a takeover at each of its steps, and after its end. The directories are in steps/."""
+    source, node, steps = site.root / "run/etcd", site.root / "a", site.root / "steps"
+    site.nodes["a"] = site.spawn(["etcd", *etcd_flags("a", str(source)), "--bcrypt-cost=4"], "etcd")
+    wait_for("etcd", lambda: etcdctl(site, "a", "put hot first", user=""))
+    enable_authentication(site, "a")
+    change(site, "a", [f"put app/{number % 3} {number}" for number in range(5)])
+    site.stop("a")
+    # etcd preallocates 64 MB for each of these files.
+    for path in source.glob("member/wal/*"):
+        path.write_bytes(path.read_bytes().rstrip(b"\0") + bytes(4096))
+    steps.mkdir()
+    for step in TAKEOVER_STEPS:
+        shutil.copytree(source, node)
+        start_as_etcd(site, f"takeover.{step}")
+        site.wait_until_written("run/a.log", "crash point")
+        site.stop("a")
+        node.rename(steps / step.replace(":", "-"))
+    source.rename(node)
+    start_as_etcd(site)
+    wait_for("the root user", lambda: site.attempt("whoami").returncode == 0)
+    record(site)
+    site.stop("a")
+    node.rename(steps / "serving")

@@ -17,11 +17,11 @@ from pathlib import Path
 
 from tests.harness.waiting import wait_for
 from tests.releases.make.contents import record, write_all, write_bulk, write_history
-from tests.releases.make.etcd_features import authenticated, imported, importing
+from tests.releases.make.etcd_features import authenticated, imported, importing, takeover
 from tests.releases.make.nodes import Site, address
 
 RELEASES = Path(__file__).resolve().parents[1]
-FIRST, SECOND, THIRD = "8844516", "9167f3d", "98a12fe"
+FIRST, SECOND, THIRD, FOURTH = "8844516", "9167f3d", "98a12fe", "9422d78"
 
 # The default timings of 8844516, spelled out.
 FIRST_TIMINGS = """heartbeat_ms = 100
@@ -74,6 +74,35 @@ def killed(site: Site) -> None:
     site.stop("a")
     if site.has("a/**/data.mdb", "journal-only"):
         sys.exit("the journal was flushed")
+
+
+def upgraded(site: Site, *, finish: bool, kill: bool) -> None:
+    """Continue on a directory of release 0.3, before or after `upgrade finish`."""
+    older = RELEASES / "fixtures" / f"{THIRD}-killed.tar.zst"
+    subprocess.run(["tar", "--zstd", "-xf", older], cwd=site.root, check=True)
+    (site.root / "run/a").mkdir()
+    site.start("a")
+    if finish:
+        site.run("upgrade finish")
+        site.wait_until_written("run/a.log", "converted the log to segments")
+    if kill:
+        site.hold("a", "state.before_commit")
+    write_history(site, 7)
+    record(site)
+    site.stop("a", kill=kill)
+
+
+def archived(site: Site) -> None:
+    """Kill a node whose archive has a snapshot and all later writes."""
+    url = (site.root / "archive").as_uri()
+    found(site, "a", f'[backup]\narchive = "{url}"')
+    site.start("a")
+    site.wait_until_written("archive/*/snapshot/*")
+    write_all(site)
+    record(site)
+    site.wait_until_written(f"archive/*/log/*-*-*-{site.run('get hot')['revision']}-*")
+    site.stop("a")
+    found(site, "a")
 
 
 def refused(site: Site, second: Path) -> None:
@@ -206,6 +235,12 @@ def main() -> None:
         return Path(path).resolve()
 
     scenarios: list[tuple[str, str, Callable[[Site], None]]] = [
+        (FOURTH, "stopped", lambda site: stopped(site, with_etcd_format=True)),
+        *[(FOURTH, it.__name__, it) for it in (killed, archived, takeover)],
+        (FOURTH, "unfinished-stopped", lambda site: upgraded(site, finish=False, kill=False)),
+        (FOURTH, "unfinished-killed", lambda site: upgraded(site, finish=False, kill=True)),
+        (FOURTH, "finished-stopped", lambda site: upgraded(site, finish=True, kill=False)),
+        (FOURTH, "finished-killed", lambda site: upgraded(site, finish=True, kill=True)),
         (THIRD, "stopped", lambda site: stopped(site, with_etcd_format=True)),
         *[(THIRD, it.__name__, it) for it in (killed, importing, imported, authenticated)],
         (THIRD, "backlog", backlog),
