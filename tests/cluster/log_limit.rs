@@ -48,8 +48,8 @@ async fn a_slow_follower_gets_a_snapshot_and_does_not_hold_the_leaders_log() {
     proxies[slow].set(Link::Slow(100_000));
     let client = cluster.client_of(leader);
     eventually("the log is purged past the slow follower", async || {
-        for _ in 0..50 {
-            client.put("key", vec![7; 8_192]).await.expect("put");
+        for _ in 0..10 {
+            client.put("key", vec![7; 32 << 10]).await.expect("put");
         }
         let installed = "chainfire_snapshots_total{kind=\"installed\"}";
         let purged = metric(&cluster.nodes[leader], "chainfire_raft_purged_log_index");
