@@ -81,6 +81,34 @@ def bad_directories(cluster):
     member.start().expect_exit(1, "FORMAT")
 
 
+def zeroed_sectors(cluster):
+    """No zeroed sector before the last write passes as the end of the WAL, even if the database lags."""
+    (member,) = cluster.add("a")
+    cluster.start()
+    member.server.stop(signal.SIGTERM)
+    database, wal = (max(member.data.glob(f"member/{it}")) for it in ("snap/db", "wal/*.wal"))
+    lagging, begin = database.read_bytes(), next_frame(wal, b"")[0]
+    member.start().wait_logged()
+    for _ in range(6):
+        cluster.check()
+    member.server.stop(signal.SIGTERM)
+    intact = wal.read_bytes()[: next_frame(wal, b"")[0]]
+    last_value = intact.index(cluster.pairs["k/005"].encode())
+
+    def expect_check_fails(offset, length):
+        overwrite(wal, offset, bytes(length))
+        report = cluster.dry_run(member)
+        expect(report.returncode == 1 and "damaged" in report.stdout, f"zeros at {offset}: {report.stdout}")
+        overwrite(wal, 0, intact)
+
+    expect_check_fails(begin, len(intact) - begin)
+    database.write_bytes(lagging)
+    for offset in [begin, *range(512, last_value, 512)]:
+        expect_check_fails(offset, 512)
+    cluster.replace(member).wait_logged()
+    cluster.check()
+
+
 def bad_data(cluster):
     (member,) = cluster.add("a")
     cluster.start()

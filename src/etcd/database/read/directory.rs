@@ -54,9 +54,11 @@ impl MemberDirectory {
             path.set_file_name(format!("{index:016x}.snap.db"));
             backend = Backend::read(&received).map_err(ReadError::at(&path))?;
         }
-        if wal.is_torn && wal.last().index < backend.applied_index {
+        // With a log that lacks acknowledged entries, this member could elect an outdated one.
+        if wal.has_data_after_end || wal.last().index < backend.applied_index {
             return Err(ReadError::invalid(format!(
-                "the WAL is damaged after entry {}",
+                "the WAL is damaged after entry {}; replace the other members first, or run etcd \
+                 here until it has caught up",
                 wal.last().index
             )));
         }

@@ -10,7 +10,7 @@
 //! Every entry counts, as it does for a member that wins an election.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
@@ -29,6 +29,7 @@ pub(super) const ATTRIBUTES: u64 = 1301;
 
 const RECORD_BYTES_MAX: u64 = 128 << 20;
 const SECTOR_BYTES: u64 = 512;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// The fields of `InternalRaftRequest` that change nothing here: the ID, the header, reads, logins,
 /// lease checkpoints and versions.
@@ -45,7 +46,10 @@ pub struct Wal {
     pub(super) commit_index: u64,
     pub(super) snapshots: Vec<LogId>,
     /// Whether the last record is incomplete.
-    pub(super) is_torn: bool,
+    is_torn: bool,
+    /// Whether anything but zeros follows the last record. A zeroed sector looks like the end of the
+    /// log, and only this reveals that it is not.
+    pub(super) has_data_after_end: bool,
     entries: Vec<Entry>,
     files: Vec<File>,
 }
@@ -86,8 +90,9 @@ impl Wal {
         let (mut wal, mut checksum) = (Self::default(), None);
         for path in &paths {
             let file = File::open(path).map_err(ReadError::at(path))?;
-            wal.scan(BufReader::with_capacity(1 << 18, &file), &mut checksum)
-                .map_err(ReadError::at(path))?;
+            let mut reader = BufReader::with_capacity(BUFFER_BYTES, &file);
+            wal.scan(&mut reader, &mut checksum).map_err(ReadError::at(path))?;
+            wal.has_data_after_end |= !is_all_zeros(reader).map_err(ReadError::at(path))?;
             if wal.is_torn && Some(path) != paths.last() {
                 return Err(ReadError::at(path)(ReadError::invalid("it is truncated or damaged")));
             }
@@ -214,6 +219,16 @@ fn has_unwritten_sector(frame: &[u8], offset: u64) -> bool {
     rest.chunks(SECTOR_BYTES as usize)
         .chain([first])
         .any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+fn is_all_zeros(mut rest: impl BufRead) -> io::Result<bool> {
+    let zeros = vec![0; BUFFER_BYTES];
+    loop {
+        match rest.fill_buf().map(|bytes| (bytes.len(), zeros.starts_with(bytes)))? {
+            (length @ 1.., true) => rest.consume(length),
+            (_, are_zeros) => return Ok(are_zeros),
+        }
+    }
 }
 
 fn kind_of(request: &[u8]) -> Kind {
