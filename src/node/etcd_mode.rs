@@ -14,7 +14,9 @@ use crate::config::NodeConfig;
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::storage::directory::takeover::comes_from_etcd;
-use crate::storage::directory::{check_usable, create_directories, is_initialized, log_link};
+use crate::storage::directory::{
+    check_usable, create_directories, fence_etcd_wal, is_initialized, log_link,
+};
 use crate::storage::names::IDENTITY;
 use crate::storage::repair::{PeerBook, discard_if_unused};
 use crate::storage::{Identity, Joining, StorageError, sole_member};
@@ -42,7 +44,10 @@ pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartEr
     }
     if let Some(wal_dir) = mode.wal_dir.clone() {
         let directory = directory.clone();
-        blocking(move || log_link::move_to(&directory, &wal_dir)).await?;
+        blocking(move || {
+            log_link::move_to(&directory, &wal_dir).and_then(|()| fence_etcd_wal(&wal_dir))
+        })
+        .await?;
     }
     if joining.is_none()
         && !comes_from_etcd(directory)

@@ -1,10 +1,12 @@
-//! `member`: a regular file where etcd expects its directory.
+//! Keeps etcd from starting on a node's files. `member` is a regular file where etcd expects its
+//! directory.
 //!
 //! etcd ignores files that it does not know. Without this one, it would bootstrap an empty cluster
 //! in a Chainfire data directory and report it ready, for example after an image is rolled back.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use crate::storage::names::ETCD_MEMBER;
@@ -45,4 +47,22 @@ pub(super) fn exists(data_dir: &Path) -> bool {
 /// Removes the file, but never etcd's directory.
 pub(super) fn remove(data_dir: &Path) -> Result<(), StorageError> {
     if exists(data_dir) { durable_file::remove(&data_dir.join(ETCD_MEMBER)) } else { Ok(()) }
+}
+
+/// Keeps etcd from replaying the files in its `--wal-dir`, for example over a restored database.
+///
+/// The fence is a dangling link with the name of the newest possible WAL file, which etcd fails to
+/// open. Removing `*.wal` removes it together with the files that it fences.
+///
+/// # Errors
+/// The directory cannot be read or written.
+pub fn fence_etcd_wal(wal_dir: &Path) -> Result<(), StorageError> {
+    let failed = |source| StorageError::io("fence etcd's files in", wal_dir, source);
+    let mut paths = fs::read_dir(wal_dir).map_err(failed)?.flatten().map(|entry| entry.path());
+    let fence = wal_dir.join("ffffffffffffffff-0000000000000000.wal");
+    if fence.is_symlink() || !paths.any(|path| path.extension() == fence.extension()) {
+        return Ok(());
+    }
+    symlink("fenced-by-chainfire", &fence).map_err(failed)?;
+    durable_file::sync_directory(wal_dir)
 }

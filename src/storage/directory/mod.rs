@@ -29,6 +29,7 @@ pub use contents::{
     check_empty, check_no_foreign_files, check_usable, create_directories, holds_data,
 };
 pub use data_dir::DataDir;
+pub use etcd_guard::fence_etcd_wal;
 pub use format::is_initialized;
 pub use identity::Identity;
 pub use joining::Joining;
