@@ -43,7 +43,12 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     let mut started = clock::monotonic();
     let converted = if has_etcd_data(data_dir) && !MemberDirectory::is_in_use(&member) {
         terminal.line(format!("source      {}", member.display()))?;
-        source::open(config, &member).and_then(|etcd| convert(&source::source_of(&etcd)))
+        source::open(config, &member).and_then(|mut etcd| {
+            if config.etcd_mode.as_ref().is_some_and(|mode| mode.forces_new_cluster) {
+                etcd.remove_other_members();
+            }
+            convert(&source::source_of(&etcd))
+        })
     } else {
         if !has_etcd_data(data_dir) {
             terminal.warn(&format!("{} holds no etcd data", data_dir.display()));

@@ -20,6 +20,7 @@ mod election;
 mod ports;
 pub mod source;
 mod status;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use self::ports::{Port, Service};
 use self::source::SOURCE_NODE;
 use self::status::Status;
+use self::survey::{Survey, listed_peers};
 use super::listeners::Listeners;
 use super::tls::Certificates;
 use super::{StartError, keys, limits};
@@ -53,7 +55,7 @@ use crate::net::{Listener, ListenerHandle};
 use crate::rpc::peer::takeover::ReportExchange;
 use crate::runtime::{Tasks, blocking};
 use crate::storage::detached::finish_takeover;
-use crate::storage::directory::takeover::Takeover;
+use crate::storage::directory::takeover::{Takeover, begin_without_files, is_unused};
 use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError};
 use crate::types::takeover::{ElectionStep, Elector, Invitation, Rank, Report};
@@ -73,8 +75,10 @@ struct Member<'a> {
 }
 
 enum Outcome {
-    Won(Converted),
-    Invited(Invitation),
+    /// This member's data becomes that of the etcd cluster with this ID.
+    Won(Converted, u64),
+    /// The cluster has changed over. The number is etcd's ID of this member.
+    Invited(Invitation, u64),
 }
 
 /// Converts etcd's directory into this node's, and returns the bound listeners. Returns `None` if
@@ -85,13 +89,18 @@ pub(super) async fn run(
     tasks: &Tasks,
 ) -> Result<Option<Listeners>, StartError> {
     let (Some(mode), path) = (&config.etcd_mode, config.data_dir.clone()) else { return Ok(None) };
+    let tls = certificates.to_peers.as_ref();
+    // An etcd that the new cluster stops tells the operator to remove its directory.
+    if is_unused(&path) && !listed_peers(config).is_empty() && !config.auth.insecure_no_auth {
+        let exchange = &ReportExchange::new(Some(&load_key(config)?), mode.trusts_network);
+        if (Survey { config, exchange, tls }).invitation().await.is_some() {
+            begin_without_files(&path)?;
+        }
+    }
     let Some((directory, step)) = blocking(move || Takeover::open(&path)).await? else {
         return Ok(None);
     };
-    let key = match source::has_key_file(config) || config.auth.insecure_no_auth {
-        true => keys::load(config)?.ok_or_else(|| failed(config, "insecure_no_auth is set"))?,
-        false => ClusterKey::generate_shared(&mut entropy::source()),
-    };
+    let key = load_key(config)?;
     let exchange = ReportExchange::new(Some(&key), mode.trusts_network);
     let listeners = Listeners::bind(config, certificates, tasks).await?;
     let status = watch::Sender::new(Status {
@@ -113,20 +122,18 @@ pub(super) async fn run(
     }
     listeners.metrics.iter().for_each(|listener| member.serve(listener.clone(), Service::Probes));
 
-    let (settings, path) = (config.clone(), member.directory.source());
-    let etcd = Arc::new(
-        blocking(move || source::open(&settings, &path))
-            .await
-            .map_err(|error| failed(config, error))?,
-    );
-    member.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
-    let outcome = tokio::select! {
-        outcome = member.decide(&etcd, step) => outcome?,
-        never = status::poll(&member.status, &exchange, certificates.to_peers.as_ref()) => match never {},
-    };
+    let outcome =
+        Box::pin(member.take_part(&Survey { config, exchange: &exchange, tls }, step)).await?;
     join_all(member.take_servers().into_iter().map(|server| server.stop(Duration::ZERO))).await;
-    member.finish(&etcd, outcome).await?;
+    member.finish(outcome).await?;
     Ok(Some(listeners))
+}
+
+fn load_key(config: &NodeConfig) -> Result<ClusterKey, StartError> {
+    match source::has_key_file(config) || config.auth.insecure_no_auth {
+        true => keys::load(config)?.ok_or_else(|| failed(config, "insecure_no_auth is set")),
+        false => Ok(ClusterKey::generate_shared(&mut entropy::source())),
+    }
 }
 
 /// Returns the callback that reports to the remaining etcd members how to enter this cluster.
@@ -145,12 +152,46 @@ pub(super) fn reporter(
 }
 
 impl Member<'_> {
+    /// Reads etcd's files and takes part in the election. After the changeover the files do not
+    /// matter, so they may then be damaged or missing.
+    async fn take_part(
+        &self,
+        survey: &Survey<'_>,
+        step: ElectionStep,
+    ) -> Result<Outcome, StartError> {
+        let config = self.config;
+        let (settings, path) = (config.clone(), self.directory.source());
+        let mut etcd = match blocking(move || source::open(&settings, &path)).await {
+            Ok(etcd) => etcd,
+            Err(error) => {
+                let is_stopped = !MemberDirectory::is_in_use(&self.directory.source());
+                let invitation = survey.invitation().await.filter(|_| is_stopped);
+                let (invitation, member) = invitation.ok_or_else(|| failed(config, &error))?;
+                tracing::warn!(%error, "takeover: cannot read etcd's files, which are no longer needed");
+                return Ok(Outcome::Invited(invitation, member));
+            }
+        };
+        if config.etcd_mode.as_ref().is_some_and(|mode| mode.forces_new_cluster) {
+            if let Some(objection) = survey.objection_to_force(&etcd).await {
+                return Err(failed(config, objection));
+            }
+            etcd.remove_other_members();
+        }
+        let etcd = Arc::new(etcd);
+        self.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
+        tokio::select! {
+            outcome = self.decide(&etcd, step) => outcome,
+            never = status::poll(&self.status, survey.exchange, survey.tls) => match never {},
+        }
+    }
+
     async fn decide(
         &self,
         etcd: &Arc<MemberDirectory>,
         step: ElectionStep,
     ) -> Result<Outcome, StartError> {
         let (cluster, cancel) = (etcd.wal.cluster_id, CancellationToken::new());
+        let invited = |invitation| Outcome::Invited(invitation, etcd.wal.member_id);
         let _cancel_at_shutdown = cancel.clone().drop_guard();
         let mut changes = self.status.subscribe();
         let mut conversion = pin!(self.convert(Arc::clone(etcd), cancel.clone()));
@@ -170,11 +211,7 @@ impl Member<'_> {
                 };
                 let status =
                     changes.wait_for(|it| it.invitation(cluster).is_some() || is_known(it)).await;
-                return status
-                    .ok()
-                    .and_then(|it| it.invitation(cluster))
-                    .map(Outcome::Invited)
-                    .ok_or(error);
+                return status.ok().and_then(|it| it.invitation(cluster)).map(invited).ok_or(error);
             }
         };
         crash_point("takeover.converted");
@@ -182,7 +219,7 @@ impl Member<'_> {
         let invitation = self
             .elect(cluster, Elector { rank, voter_sets: etcd.voter_sets.clone(), step })
             .await?;
-        Ok(invitation.map_or(Outcome::Won(converted), Outcome::Invited))
+        Ok(invitation.map_or(Outcome::Won(converted, cluster), invited))
     }
 
     async fn convert(
@@ -265,10 +302,10 @@ impl Member<'_> {
         Ok(None)
     }
 
-    async fn finish(self, etcd: &MemberDirectory, outcome: Outcome) -> Result<(), StartError> {
-        let is_source = matches!(outcome, Outcome::Won(_));
+    async fn finish(self, outcome: Outcome) -> Result<(), StartError> {
+        let is_source = matches!(outcome, Outcome::Won(..));
         let (cluster_id, node_id, peers): (_, NodeId, _) = match outcome {
-            Outcome::Won(converted) => {
+            Outcome::Won(converted, cluster) => {
                 self.report(format!(
                     "the cluster changes over with this member's data, at revision {}",
                     converted.revision
@@ -276,14 +313,13 @@ impl Member<'_> {
                 self.save_key()?;
                 // etcd's clients see the first half. The second distinguishes two restores of one
                 // cluster.
-                let id = u128::from(etcd.wal.cluster_id) << 64 | u128::from(entropy::draw::<u64>());
+                let id = u128::from(cluster) << 64 | u128::from(entropy::draw::<u64>());
                 (ClusterId(id), SOURCE_NODE, converted.peers)
             }
-            Outcome::Invited(Invitation { cluster_id, awaited, peers }) => {
+            Outcome::Invited(Invitation { cluster_id, awaited, peers }, member) => {
                 let reason = "a cluster with this ID runs Chainfire and does not expect this member. To restore a \
                     snapshot, stop all members first; to rejoin, remove and add the member, with an empty directory";
-                let node_id =
-                    *awaited.get(&etcd.wal.member_id).ok_or_else(|| failed(self.config, reason))?;
+                let node_id = *awaited.get(&member).ok_or_else(|| failed(self.config, reason))?;
                 self.report("the cluster has changed over; receiving its snapshot".to_owned());
                 (cluster_id, node_id, peers)
             }

@@ -19,15 +19,13 @@ pub(super) const SOURCE_NODE: NodeId = 1;
 /// Opens etcd's directory `member`.
 pub fn open(config: &NodeConfig, member: &Path) -> Result<MemberDirectory, ConvertError> {
     let mode = config.etcd_mode.clone().unwrap_or_default();
-    let mut etcd = MemberDirectory::open(member, mode.wal_dir.as_deref(), mode.learners_max)?;
-    if mode.forces_new_cluster {
-        etcd.remove_other_members();
-    }
+    let etcd = MemberDirectory::open(member, mode.wal_dir.as_deref(), mode.learners_max)?;
     if etcd.membership.has_v2_keys {
         let problem = "keys of the v2 API are not supported; delete them, and run etcd once with --snapshot-count 1";
         return Err(ConvertError::Unfit(vec![problem.to_owned()]));
     }
-    check_trust(config, etcd.membership.members.len()).map(|()| etcd)
+    let members = if mode.forces_new_cluster { 1 } else { etcd.membership.members.len() };
+    check_trust(config, members).map(|()| etcd)
 }
 
 /// Checks that the members can authenticate each other. Validating the flags is not enough, because

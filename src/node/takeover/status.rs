@@ -28,7 +28,7 @@ pub(super) struct Status {
 }
 
 pub(super) struct Peer {
-    is_plain: bool,
+    pub(super) is_plain: bool,
     client_urls: Vec<String>,
     /// `None` until the member has been polled.
     pub(super) report: Option<Result<Option<Report>, String>>,

@@ -22,7 +22,7 @@ use super::contents::{
 use super::data_dir::{Lock, finish, lock};
 use super::{DataDir, Identity, etcd_guard, is_initialized};
 use crate::failpoint::crash_point;
-use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, TAKEOVER};
+use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, JOINING, TAKEOVER};
 use crate::storage::{StorageError, durable_file, envelope};
 use crate::types::takeover::ElectionStep;
 
@@ -51,6 +51,20 @@ pub fn progress(data_dir: &Path) -> Option<String> {
     let staging = data_dir.join(STAGING);
     let text = durable_file::read(&staging.join(PROGRESS)).ok()??;
     String::from_utf8(text).ok().filter(|_| DataDir::is_in_use(&staging))
+}
+
+/// Returns whether neither etcd nor a node has left anything in the directory.
+pub fn is_unused(data_dir: &Path) -> bool {
+    let is_used = |name: &&str| data_dir.join(name).exists();
+    !has_etcd_data(data_dir)
+        && ![TAKEOVER, JOINING].iter().any(is_used)
+        && check_names(data_dir).is_ok()
+}
+
+/// Begins a takeover in an [unused](is_unused) directory, whose member has lost etcd's files.
+pub fn begin_without_files(data_dir: &Path) -> Result<(), StorageError> {
+    create_directories(data_dir)?;
+    write_step(data_dir, ElectionStep::Waiting)
 }
 
 impl Takeover {
@@ -91,7 +105,7 @@ impl Takeover {
 
     /// Records a step, and fences etcd's files.
     pub fn advance(&self, step: ElectionStep) -> Result<(), StorageError> {
-        durable_file::replace(&self.data_dir.join(TAKEOVER), &envelope::seal(VERSION, &step))?;
+        write_step(&self.data_dir, step)?;
         crash_point("takeover.recorded");
         let (member, fenced) = (self.data_dir.join(ETCD_MEMBER), self.data_dir.join(ETCD_FENCED));
         if member.is_dir() {
@@ -138,6 +152,10 @@ impl Drop for Takeover {
             tracing::warn!(%error, "cannot remove the temporary files of the takeover");
         }
     }
+}
+
+fn write_step(data_dir: &Path, step: ElectionStep) -> Result<(), StorageError> {
+    durable_file::replace(&data_dir.join(TAKEOVER), &envelope::seal(VERSION, &step))
 }
 
 fn read_step(data_dir: &Path) -> Result<Option<ElectionStep>, StorageError> {
