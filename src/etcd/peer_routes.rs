@@ -1,4 +1,5 @@
-//! `/version` and `/members` on the peer port, which operators' scripts read.
+//! HTTP on the peer port: `/version` and `/members`, which operators' scripts read, and the response
+//! that stops what is left of an etcd cluster that was taken over.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,6 +22,9 @@ use crate::net::listener::Connection;
 /// The maximum size of a request's read buffer.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 
+const CLUSTER_ID: &str = "x-etcd-cluster-id";
+const SERVER_VERSION: &str = "x-server-version";
+
 impl Api {
     /// Serves one request, whose first byte has been read.
     pub async fn serve_peer_route(self: Arc<Self>, first: u8, connection: Connection) {
@@ -32,6 +36,7 @@ impl Api {
             let api = Arc::clone(&self);
             async move {
                 let mut response = match request.uri().path() {
+                    _ if api.is_from_former_member(&request) => removed(&request),
                     _ if !is_trusted => {
                         let text = "a peer certificate or ETCD_TRUST_NETWORK=true is required\n";
                         respond(StatusCode::FORBIDDEN, TEXT, text)
@@ -55,6 +60,22 @@ impl Api {
         }
     }
 
+    fn cluster_id_text(&self) -> String {
+        format!("{:x}", self.service.header().cluster_id.etcd_id())
+    }
+
+    /// Returns whether an etcd with this cluster's ID is opening a Raft stream. It would serve
+    /// outdated reads and silent watches, and a second store if it found a quorum.
+    ///
+    /// The exception is the way back, on which a restored etcd may have the same ID. That is safe
+    /// if this store is read-only and every member has fenced etcd's old files.
+    fn is_from_former_member(&self, request: &Request<Incoming>) -> bool {
+        let registry = self.service.node_registry();
+        request.uri().path().starts_with("/raft/stream/")
+            && request.headers().get(CLUSTER_ID).is_some_and(|id| *id == self.cluster_id_text())
+            && !(registry.etcd.is_read_only && registry.awaited().next().is_none())
+    }
+
     fn members_document(&self) -> Response<Body> {
         let (members, registry) = self.service.membership();
         let members = members.into_iter().map(|member| {
@@ -70,8 +91,19 @@ impl Api {
         });
         let mut response =
             respond(StatusCode::OK, JSON, format!("{}\n", serde_json::Value::from_iter(members)));
-        let id = format!("{:x}", self.service.header().cluster_id.etcd_id());
-        response.headers_mut().insert("x-etcd-cluster-id", id.parse().expect("hexadecimal digits"));
+        response
+            .headers_mut()
+            .insert(CLUSTER_ID, self.cluster_id_text().parse().expect("hexadecimal digits"));
         response
     }
+}
+
+/// Tells an etcd that it was removed from the cluster. It then exits, and leaves its files intact.
+fn removed(request: &Request<Incoming>) -> Response<Body> {
+    let mut response = respond(StatusCode::GONE, TEXT, "this cluster runs Chainfire\n");
+    // etcd ignores the status if the response seems to come from a much older release.
+    if let Some(version) = request.headers().get(SERVER_VERSION) {
+        response.headers_mut().insert(SERVER_VERSION, version.clone());
+    }
+    response
 }

@@ -191,6 +191,10 @@ fn print_summary(
     terminal.line(format!("roles       {roles}"))?;
     terminal.line(format!("auth        {auth}"))?;
     terminal.line(format!("bytes       {}", report.size_bytes))?;
-    terminal.line(format!("restore it with: etcdutl snapshot restore {}", quoted(&path)))?;
+    // With the token of an earlier cluster, the restored members would get its IDs, and follow any
+    // etcd that is left of it.
+    let token = format!("--initial-cluster-token restored-{:08x}", crate::entropy::draw::<u32>());
+    terminal
+        .line(format!("restore it with: etcdutl snapshot restore {} {token}", quoted(&path)))?;
     Ok(terminal.flush()?)
 }
