@@ -1,4 +1,4 @@
-//! The invariants of each workload: account totals, list elements, counters and exclusive pairs.
+//! The invariants of each workload: account totals, list elements, counters and no write skew.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,11 +8,12 @@ use crate::workload::{ACCOUNTS, ACCOUNTS_TOTAL};
 
 pub fn check(evidence: &Evidence, report: &mut Report) {
     bank(evidence, report);
+    // These checks need every revision, read back from the cluster after the run.
     if evidence.replay.complete {
         lists(evidence, report);
         counters(evidence, report);
     }
-    skew(evidence, report);
+    write_skew(evidence, report);
 }
 
 /// Checks that every consistent view of all accounts has the same total.
@@ -98,7 +99,7 @@ fn counters(evidence: &Evidence, report: &mut Report) {
 }
 
 /// Checks that at most one key of each pair is ever set.
-fn skew(evidence: &Evidence, report: &mut Report) {
+fn write_skew(evidence: &Evidence, report: &mut Report) {
     let mut set: HashMap<String, u32> = HashMap::new();
     for key in evidence.replay.keys.keys() {
         if let Some(rest) = evidence.names.key_name(*key).strip_prefix("w/") {

@@ -54,7 +54,10 @@ pub fn check(evidence: &Evidence, leases: &Leases, timeline: &Timeline, report: 
         let mut violation = |kind, text: String| {
             let times = (end.lower_bound as f64 / 1e9, end.upper_bound as f64 / 1e9);
             let key = evidence.names.key_name(lease.key);
-            report.violation(kind, format!("{key} went within {times:.3?}: {text}; {lease:?}"));
+            report.violation(
+                kind,
+                format!("{key} was deleted within {times:.3?}: {text}; {lease:?}"),
+            );
         };
         if let Some(early) = early(lease, &end, &leases.clocks) {
             violation("lease-ended-early", early);

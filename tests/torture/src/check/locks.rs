@@ -74,7 +74,7 @@ fn taken_in_turn(
 ) {
     for turn in earlier(evidence, turns, op.puts[0].0, op.revision) {
         if timeline.lower_bound(turn.end) > op.returned_at {
-            let text = format!("{} while {} had it", evidence.describe(op), turn.token);
+            let text = format!("{} while {} held the lock", evidence.describe(op), turn.token);
             report.violation("lock-held-by-two", text);
         }
     }

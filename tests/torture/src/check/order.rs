@@ -95,8 +95,10 @@ pub fn serializable_reads(evidence: &Evidence, report: &mut Report) {
                 top = top.max(history[r].revision);
             }
             if history[i].revision < top {
-                let text =
-                    format!("slot {pin} showed {top} before {}", evidence.describe(&history[i]));
+                let text = format!(
+                    "slot {pin} returned revision {top} before {}",
+                    evidence.describe(&history[i])
+                );
                 report.violation("serializable-read-goes-back", text);
             }
         }

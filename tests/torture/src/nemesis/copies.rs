@@ -35,8 +35,10 @@ pub async fn put_back(c: &mut Cluster, rng: &mut Rng) {
     copy(c, &old, &dir);
     let other = (slot + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
     let order = rng.below(3);
-    c.fault(format!("slot {slot} is put back older; order {order}, other {other}"));
-    c.slots[slot].damaged = Some(format!("put back older in order {order}"));
+    c.fault(format!(
+        "slot {slot} is rolled back to an older copy; start order {order}, other {other}"
+    ));
+    c.slots[slot].damaged = Some(format!("directory rollback in start order {order}"));
     c.slots[slot].expected_exits = 0;
     match order {
         // All other nodes are running.
@@ -84,7 +86,7 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     let contacts: Vec<String> = (0..c.initial_members).map(|other| c.client_addr(other)).collect();
     c.slots[spare].join = Some(vec!["--join".to_owned(), contacts.join(",")]);
     let order = rng.below(3);
-    c.fault(format!("a copy of {slot} beside it in order {order}"));
+    c.fault(format!("a copy of {slot} runs beside the original; start order {order}"));
     for node in [slot, spare] {
         c.slots[node].damaged = Some(format!("copied, in order {order}"));
         c.slots[node].expected_exits = 0;
@@ -111,7 +113,7 @@ pub async fn beside_original(c: &mut Cluster, rng: &mut Rng) {
     }
     let both_run = both_keep_running(c, slot, spare).await;
     if both_run {
-        c.record_failure(format!("slot {slot} and its copy both go on (order {order})"));
+        c.record_failure(format!("slot {slot} and its copy both keep running (order {order})"));
     }
     c.kill(spare);
     c.slots[spare].should_run = false;

@@ -191,13 +191,13 @@ pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
     let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal]);
     let end = c.stop(slot).await;
     if end != ExitOutcome::Code(0) {
-        c.record_failure(format!("slot {slot} ended with {end:?}"));
+        c.record_failure(format!("slot {slot} exited with {end:?}"));
     }
     let paths = files(&c.slots[slot].dir, kind);
     let part = rng.between(0, 99);
     let Some(path) = paths.last() else { return c.start_if_dead(slot) };
-    c.fault(format!("{} of {slot} cut to {part} %", path.display()));
-    c.slots[slot].damaged = Some(format!("{kind:?} cut short"));
+    c.fault(format!("{} of {slot} truncated to {part} %", path.display()));
+    c.slots[slot].damaged = Some(format!("{kind:?} truncated"));
     let cut = fs::File::options().write(true).open(path).and_then(|file| {
         let length = file.metadata()?.len();
         file.set_len(length * part / 100)

@@ -78,5 +78,5 @@ pub async fn stall(c: &mut Cluster, rng: &mut Rng) {
     c.stall_disk(slot, true);
     c.wait_between(rng, 500, 6_000).await;
     c.stall_disk(slot, false);
-    c.log_event("the disk goes on");
+    c.log_event("the disk resumes");
 }

@@ -57,7 +57,7 @@ pub async fn two(c: &mut Cluster, rng: &mut Rng) {
 /// Kills nodes in quick succession, so that there is rarely a quorum and elections are interrupted.
 pub async fn storm(c: &mut Cluster, rng: &mut Rng) {
     let end = Instant::now() + Duration::from_millis(rng.between(2_000, 5_000));
-    c.fault("a storm of kills");
+    c.fault("repeated kills begin");
     while Instant::now() < end {
         let slot = rng.index(c.initial_members);
         let leader = c.leader().await;
@@ -74,7 +74,7 @@ pub async fn storm(c: &mut Cluster, rng: &mut Rng) {
         }
         c.wait_between(rng, 20, 700).await;
     }
-    c.fault("the storm is over");
+    c.fault("repeated kills end");
     c.wait(2_500).await;
 }
 
@@ -87,7 +87,7 @@ pub async fn terminate(c: &mut Cluster, rng: &mut Rng) {
     c.record_outcome(format!("stop:{end:?}:{}ms", begun.elapsed().as_millis()));
     if end != ExitOutcome::Code(0) {
         let tail = c.log_tail(slot, 4);
-        c.record_failure(format!("SIGTERM of slot {slot} ended with {end:?}: {tail}"));
+        c.record_failure(format!("SIGTERM of slot {slot} exited with {end:?}: {tail}"));
     }
     c.wait_between(rng, 0, 800).await;
     c.start(slot);

@@ -47,7 +47,9 @@ pub async fn stuck_lane(c: &mut Cluster, rng: &mut Rng) {
     let both_ways = rng.chance(50);
     let everyone = rng.chance(40);
     let chosen = (leader + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
-    c.fault(format!("lanes {stuck} of {leader} stuck, both ways {both_ways}, all {everyone}"));
+    c.fault(format!(
+        "connection group {stuck} of {leader} blocked, both ways {both_ways}, all {everyone}"
+    ));
     let network = c.network.as_ref().expect("a switch");
     for other in (0..c.initial_members).filter(|o| *o != leader && (everyone || *o == chosen)) {
         network.set(leader, other, link);

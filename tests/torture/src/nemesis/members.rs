@@ -101,17 +101,17 @@ async fn disrupt_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize, disruptio
     match disruption {
         Disruption::Power => {
             let victims = if rng.chance(70) { vec![newcomer] } else { c.live() };
-            cut_power(c, rng, victims, "amid the join");
+            cut_power(c, rng, victims, "during the join");
         }
         Disruption::Cut => {
-            c.fault(format!("isolate {victim} amid the join"));
+            c.fault(format!("isolate {victim} during the join"));
             let network = c.network.clone().expect("a switch");
             network.isolate(victim, c.slots.len());
             c.wait_between(rng, 500, 3_000).await;
             network.heal();
         }
         _ => {
-            c.fault(format!("kill -9 {victim} amid the join"));
+            c.fault(format!("kill -9 {victim} during the join"));
             c.kill(victim);
             c.wait_between(rng, 10, 500).await;
             c.start(victim);
@@ -169,7 +169,7 @@ pub async fn leave(c: &mut Cluster, slot: usize, successor: Option<String>) {
     c.record_outcome(format!("leave:{end:?}:{}ms", begun.elapsed().as_millis()));
     if end != REMOVED {
         let tail = c.log_tail(slot, 3);
-        c.record_failure(format!("{old} in slot {slot} left and ended with {end:?}: {tail}"));
+        c.record_failure(format!("{old} in slot {slot} left and exited with {end:?}: {tail}"));
         c.kill(slot);
     }
     c.slots[slot].should_run = false;
@@ -205,7 +205,7 @@ pub async fn two(c: &mut Cluster, rng: &mut Rng) {
     let begun = Instant::now();
     c.wait_between(rng, 0, 1_000).await;
     let victim = c.any(rng);
-    c.fault(format!("kill -9 {victim} amid the joins"));
+    c.fault(format!("kill -9 {victim} during the joins"));
     c.kill(victim);
     c.wait_between(rng, 10, 500).await;
     c.start(victim);

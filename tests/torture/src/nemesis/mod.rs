@@ -101,7 +101,9 @@ pub const ALL: &[Nemesis] = &[
     }),
     nemesis("kill-all", "kill -9 of all at once", THREE, |c, r| Box::pin(kills::all(c, r))),
     nemesis("kill-two", "kill -9 of two of five", FIVE, |c, r| Box::pin(kills::two(c, r))),
-    nemesis("kill-storm", "hardly ever a quorum", THREE, |c, r| Box::pin(kills::storm(c, r))),
+    nemesis("kill-storm", "repeated kills, rarely a quorum", THREE, |c, r| {
+        Box::pin(kills::storm(c, r))
+    }),
     nemesis("terminate", "an orderly stop", THREE, |c, r| Box::pin(kills::terminate(c, r))),
     UPGRADE,
     Nemesis {
@@ -119,8 +121,8 @@ pub const ALL: &[Nemesis] = &[
     }),
     nemesis("freeze-two", "SIGSTOP of two of five", FIVE, |c, r| Box::pin(freezes::two(c, r))),
     nemesis("freeze-all", "SIGSTOP of all", THREE, |c, r| Box::pin(freezes::all(c, r))),
-    nemesis("move-leader", "hand-overs", THREE, |c, r| Box::pin(leadership::transfer(c, r))),
-    nemesis("move-frozen", "hand-overs to who cannot take it", THREE, |c, r| {
+    nemesis("move-leader", "leader transfers", THREE, |c, r| Box::pin(leadership::transfer(c, r))),
+    nemesis("move-frozen", "leader transfer to a dead or frozen node", THREE, |c, r| {
         Box::pin(leadership::to_unavailable(c, r))
     }),
     nemesis("demote", "a voter becomes a learner and a voter again", THREE, |c, r| {
@@ -129,15 +131,18 @@ pub const ALL: &[Nemesis] = &[
     nemesis("members", "one joins, one leaves", SPARE.configured(LOG_SHORT), |c, r| {
         Box::pin(members::join_and_leave(c, r, Disruption::Nothing))
     }),
-    nemesis("members-kill", "a kill amid a join", SPARE.configured(LOG_SHORT), |c, r| {
+    nemesis("members-kill", "a kill during a join", SPARE.configured(LOG_SHORT), |c, r| {
         Box::pin(members::join_and_leave(c, r, Disruption::Kill))
     }),
-    nemesis("members-net", "a cut amid a join", SPARE.switched().configured(LOG_SHORT), |c, r| {
-        Box::pin(members::join_and_leave(c, r, Disruption::Cut))
-    }),
+    nemesis(
+        "members-net",
+        "a partition during a join",
+        SPARE.switched().configured(LOG_SHORT),
+        |c, r| Box::pin(members::join_and_leave(c, r, Disruption::Cut)),
+    ),
     nemesis(
         "members-same-name",
-        "a new machine of an old name",
+        "a new machine replaces a member of the same name",
         SPARE.configured(LOG_SHORT),
         |c, r| Box::pin(members::join_and_leave(c, r, Disruption::SameName)),
     ),
@@ -149,15 +154,18 @@ pub const ALL: &[Nemesis] = &[
     ),
     Nemesis {
         moves: true,
-        ..nemesis("members-move", "joins amid hand-overs", SPARE.configured(LOG_SHORT), |c, r| {
-            Box::pin(members::join_and_leave(c, r, Disruption::Kill))
-        })
+        ..nemesis(
+            "members-move",
+            "joins during leader transfers",
+            SPARE.configured(LOG_SHORT),
+            |c, r| Box::pin(members::join_and_leave(c, r, Disruption::Kill)),
+        )
     },
     Nemesis {
         moves: true,
         ..nemesis(
             "members-all",
-            "joins amid hand-overs and cuts",
+            "joins during leader transfers and partitions",
             SPARE.switched().configured(LOG_SHORT),
             |c, r| Box::pin(members::join_and_leave(c, r, Disruption::Cut)),
         )
@@ -165,7 +173,7 @@ pub const ALL: &[Nemesis] = &[
     Nemesis {
         preloads: true,
         mixed: false,
-        ..nemesis("big", "a newcomer dies right after a large join", SPARE, |c, r| {
+        ..nemesis("big", "a new member dies right after a large join", SPARE, |c, r| {
             Box::pin(members::join_and_leave(c, r, Disruption::Afterwards))
         })
     },
@@ -179,46 +187,53 @@ pub const ALL: &[Nemesis] = &[
     },
     Nemesis {
         compacts: true,
-        ..nemesis("compact", "compactions, and kills amid them", THREE, |c, r| {
+        ..nemesis("compact", "compactions, and kills during them", THREE, |c, r| {
             Box::pin(snapshots::compact(c, r))
         })
     },
-    nemesis("snapshot", "one falls behind the log", THREE.configured(SNAPSHOTS_OFTEN), |c, r| {
-        Box::pin(snapshots::fall_behind(c, r, false))
-    }),
+    nemesis(
+        "snapshot",
+        "a node lags and needs a snapshot",
+        THREE.configured(SNAPSHOTS_OFTEN),
+        |c, r| Box::pin(snapshots::fall_behind(c, r, false)),
+    ),
     nemesis(
         "snapshot-kill",
-        "a kill amid a snapshot",
+        "a kill during a snapshot",
         THREE.configured(SNAPSHOTS_OFTEN),
         |c, r| Box::pin(snapshots::fall_behind(c, r, true)),
     ),
     nemesis("disk-full", "one disk full", POWERED, |c, r| Box::pin(disks::full(c, r))),
     nemesis("disk-full-all", "all disks full", POWERED, |c, r| Box::pin(disks::all_full(c, r))),
     nemesis("disk-stall", "a disk hangs", POWERED, |c, r| Box::pin(disks::stall(c, r))),
-    nemesis("power-all", "no power for all", POWERED, |c, r| Box::pin(power::cut(c, r, true))),
-    nemesis("power-one", "no power for one", POWERED, |c, r| Box::pin(power::cut(c, r, false))),
+    nemesis("power-all", "power loss on all nodes", POWERED, |c, r| {
+        Box::pin(power::cut(c, r, true))
+    }),
+    nemesis("power-one", "power loss on one node", POWERED, |c, r| {
+        Box::pin(power::cut(c, r, false))
+    }),
     nemesis(
         "power-snapshot",
-        "no power amid a snapshot",
+        "power loss during a snapshot",
         POWERED.configured(SNAPSHOTS_OFTEN),
         |c, r| Box::pin(power::during_snapshot(c, r)),
     ),
-    nemesis("power-join", "no power amid a join", SPARE.on(Disk::FileSystem), |c, r| {
+    nemesis("power-join", "power loss during a join", SPARE.on(Disk::FileSystem), |c, r| {
         Box::pin(members::join_and_leave(c, r, Disruption::Power))
     }),
-    nemesis("unsynced-all", "no power for all, blocks lost by choice", TRACKED, |c, r| {
+    nemesis("unsynced-all", "power loss on all nodes, unsynced blocks lost", TRACKED, |c, r| {
         Box::pin(power::cut(c, r, true))
     }),
-    nemesis("unsynced-one", "no power for one, blocks lost by choice", TRACKED, |c, r| {
+    nemesis("unsynced-one", "power loss on one node, unsynced blocks lost", TRACKED, |c, r| {
         Box::pin(power::cut(c, r, false))
     }),
     nemesis(
         "unsynced-snapshot",
-        "blocks lost amid a snapshot",
+        "blocks lost during a snapshot",
         TRACKED.configured(SNAPSHOTS_OFTEN),
         |c, r| Box::pin(power::during_snapshot(c, r)),
     ),
-    nemesis("unsynced-join", "blocks lost amid a join", SPARE.on(Disk::Tracked), |c, r| {
+    nemesis("unsynced-join", "blocks lost during a join", SPARE.on(Disk::Tracked), |c, r| {
         Box::pin(members::join_and_leave(c, r, Disruption::Power))
     }),
     nemesis("disk-lies", "one disk syncs nothing and loses its power", TRACKED, |c, r| {
@@ -243,11 +258,11 @@ pub const ALL: &[Nemesis] = &[
     nemesis("journal", "records and segments of the journal zeroed or cut", THREE, |c, r| {
         Box::pin(damage::journal(c, r))
     }),
-    nemesis("tail", "an acknowledged record rots, its witness is away", THREE, |c, r| {
+    nemesis("tail", "log corruption while the only other copy is down", THREE, |c, r| {
         Box::pin(tail::lost(c, r))
     }),
-    nemesis("short-file", "a file cut short", THREE, |c, r| Box::pin(damage::short_file(c, r))),
-    nemesis("put-back", "a directory put back older", THREE, |c, r| {
+    nemesis("short-file", "a truncated file", THREE, |c, r| Box::pin(damage::short_file(c, r))),
+    nemesis("put-back", "a data directory rolled back", THREE, |c, r| {
         Box::pin(copies::put_back(c, r))
     }),
     nemesis(
@@ -256,22 +271,24 @@ pub const ALL: &[Nemesis] = &[
         Machines::plain(3, 4),
         |c, r| Box::pin(copies::beside_original(c, r)),
     ),
-    nemesis("net-none", "the switch alone", SWITCHED, |c, _| Box::pin(c.wait(500))),
+    nemesis("net-none", "the simulated network, no fault", SWITCHED, |c, _| Box::pin(c.wait(500))),
     nemesis("isolate-leader", "the leader cut off", SWITCHED, |c, r| {
         Box::pin(partitions::isolate(c, r, 100))
     }),
     nemesis("isolate-any", "one cut off", SWITCHED, |c, r| Box::pin(partitions::isolate(c, r, 0))),
-    nemesis("halves", "two and three", SWITCHED_FIVE, |c, r| Box::pin(partitions::halves(c, r))),
-    nemesis("one-way-in", "one hears nothing", SWITCHED, |c, r| {
+    nemesis("halves", "a partition into two and three nodes", SWITCHED_FIVE, |c, r| {
+        Box::pin(partitions::halves(c, r))
+    }),
+    nemesis("one-way-in", "one node loses inbound traffic", SWITCHED, |c, r| {
         Box::pin(partitions::one_way(c, r, true))
     }),
-    nemesis("one-way-out", "one is not heard", SWITCHED, |c, r| {
+    nemesis("one-way-out", "one node loses outbound traffic", SWITCHED, |c, r| {
         Box::pin(partitions::one_way(c, r, false))
     }),
     nemesis("one-link", "one link of the leader's cut", SWITCHED, |c, r| {
         Box::pin(partitions::one_link(c, r))
     }),
-    nemesis("bridge", "halves that one connects", SWITCHED_FIVE, |c, r| {
+    nemesis("bridge", "two partitions bridged by one node", SWITCHED_FIVE, |c, r| {
         Box::pin(partitions::bridge(c, r))
     }),
     nemesis("ring", "each sees another majority", SWITCHED_FIVE, |c, r| {
@@ -286,17 +303,15 @@ pub const ALL: &[Nemesis] = &[
     }),
     nemesis("loss", "packets lost and sent twice", SWITCHED, |c, r| Box::pin(links::loss(c, r))),
     nemesis("delay", "delays and jitter", SWITCHED, |c, r| Box::pin(links::delay(c, r))),
-    nemesis("slow-leader", "the leader is far", SWITCHED, |c, r| {
+    nemesis("slow-leader", "high latency to the leader", SWITCHED, |c, r| {
         Box::pin(links::slow_leader(c, r))
     }),
-    nemesis("chaos", "kills, freezes and cuts at once", SWITCHED, |c, r| {
+    nemesis("chaos", "kills, freezes and partitions at once", SWITCHED, |c, r| {
         Box::pin(chaos::strike(c, r))
     }),
     nemesis("chaos5", "the same among five", SWITCHED_FIVE, |c, r| Box::pin(chaos::strike(c, r))),
     measure("rtt", "distances, measured", |c, r| Box::pin(latency::round_trips(c, r))),
-    measure("blackout", "outages of the switch, measured", |c, r| {
-        Box::pin(latency::blackout(c, r))
-    }),
+    measure("blackout", "network outages, measured", |c, r| Box::pin(latency::blackout(c, r))),
     measure("cutoff", "a follower cut off, measured", |c, r| Box::pin(latency::cut_off(c, r))),
 ];
 

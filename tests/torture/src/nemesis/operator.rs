@@ -58,7 +58,9 @@ pub async fn await_recovery(c: &mut Cluster, rng: &mut Rng, slot: usize) -> Reco
     let ms = begun.elapsed().as_millis();
     let recovery = recovery.unwrap_or_else(|| {
         let tail = c.log_tail(slot, 4);
-        c.record_failure(format!("slot {slot} after {what}: neither serves nor refuses: {tail}"));
+        c.record_failure(format!(
+            "slot {slot} after {what}: neither serves nor refuses to start: {tail}"
+        ));
         Recovery::Replaced
     });
     c.record_outcome(format!("after {}:{recovery:?}:{ms}ms", kind_of(&what)));

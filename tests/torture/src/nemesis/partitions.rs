@@ -47,7 +47,10 @@ pub async fn halves(c: &mut Cluster, rng: &mut Rng) {
 pub async fn one_way(c: &mut Cluster, rng: &mut Rng, inward: bool) {
     c.wait_between(rng, 1_500, 3_000).await;
     let slot = c.mostly_leader(rng, 70).await;
-    c.fault(format!("{slot} {}", if inward { "hears nothing" } else { "is not heard" }));
+    c.fault(format!(
+        "{slot} {}",
+        if inward { "loses inbound traffic" } else { "loses outbound traffic" }
+    ));
     let network = c.network.as_ref().expect("a switch");
     for other in (0..c.initial_members).filter(|other| *other != slot) {
         let (from, to) = if inward { (other, slot) } else { (slot, other) };

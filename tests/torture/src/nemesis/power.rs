@@ -32,7 +32,7 @@ pub async fn during_snapshot(c: &mut Cluster, rng: &mut Rng) {
     let victims: Vec<usize> =
         if rng.chance(50) { vec![slot] } else { (0..c.initial_members).collect() };
     let loss = loss(rng);
-    c.fault(format!("power cut at {victims:?} amid the snapshot, {loss:?}"));
+    c.fault(format!("power cut at {victims:?} during the snapshot, {loss:?}"));
     c.power_cut(&victims, loss);
     for slot in victims {
         c.start(slot);
@@ -44,15 +44,15 @@ pub async fn during_snapshot(c: &mut Cluster, rng: &mut Rng) {
 /// The node may exit with a documented error or repair itself, but no client may see wrong data.
 pub async fn liar(c: &mut Cluster, rng: &mut Rng) {
     let slot = rng.index(c.initial_members);
-    c.log_event(format!("the disk of {slot} begins to lie"));
+    c.log_event(format!("the disk of {slot} starts ignoring fsync"));
     c.stop(slot).await;
     c.clear_disk_log(slot);
     c.slots[slot].disk = Disk::Lying;
     c.start(slot);
     c.wait_between(rng, 2_000, 5_000).await;
     let loss = loss(rng);
-    c.fault(format!("power cut at {slot}, whose disk lies, {loss:?}"));
-    c.slots[slot].damaged = Some("a disk that lied".into());
+    c.fault(format!("power cut at {slot}, whose disk ignores fsync, {loss:?}"));
+    c.slots[slot].damaged = Some("a disk ignoring fsync".into());
     c.power_cut(&[slot], loss);
     c.slots[slot].disk = Disk::Tracked;
     super::operator::start_damaged(c, rng, slot).await;

@@ -12,7 +12,7 @@ pub async fn compact(c: &mut Cluster, rng: &mut Rng) {
     compact_to(c, back).await;
     if rng.chance(6) {
         let slot = c.mostly_leader(rng, 50).await;
-        c.fault(format!("kill -9 {slot} amid compaction"));
+        c.fault(format!("kill -9 {slot} during compaction"));
         c.kill(slot);
         c.wait_between(rng, 10, 800).await;
         c.start(slot);
@@ -58,7 +58,7 @@ pub async fn fall_behind(c: &mut Cluster, rng: &mut Rng, kill: bool) {
         // The kill hits the transfer or the installation.
         c.wait_between(rng, 30, 900).await;
         let victim = if rng.chance(60) { slot } else { c.leader_or_any(rng).await };
-        c.fault(format!("kill -9 {victim} amid the snapshot"));
+        c.fault(format!("kill -9 {victim} during the snapshot"));
         c.kill(victim);
         c.wait_between(rng, 10, 500).await;
         c.start(victim);

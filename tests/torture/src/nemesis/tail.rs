@@ -15,13 +15,15 @@ pub async fn lost(c: &mut Cluster, rng: &mut Rng) {
     let first = (leader + 1 + rng.index(c.initial_members - 1)) % c.initial_members;
     let other =
         (0..c.initial_members).find(|slot| *slot != leader && *slot != first).expect("three");
-    c.fault(format!("slot {first} is away"));
+    c.fault(format!("slot {first} is down"));
     c.kill(first);
     c.wait_between(rng, 1_000, 2_000).await;
-    c.fault(format!("leader {leader} and {other} die; the last blocks of {other} rot"));
+    c.fault(format!(
+        "leader {leader} and {other} are killed; the log tail of {other} is corrupted"
+    ));
     c.kill(leader);
     c.kill(other);
-    c.slots[other].damaged = Some("its journal's last records rotted".into());
+    c.slots[other].damaged = Some("a corrupted journal tail".into());
     c.slots[other].expected_exits = 0;
     let blocks = rng.between(4, 40) as usize;
     for (path, block) in newest_blocks(&c.slots[other].dir.clone()).into_iter().take(blocks) {

@@ -71,7 +71,7 @@ async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize)
     until(c, "the leadership to move", lead).await?;
     let by_call = cluster.finish_upgrade().await.is_ok() && c.slots[leader].bin == c.bin;
     if by_call || old_client::run(c, &c.bin, leader, &["upgrade", "finish"]).is_ok() {
-        return Err("the upgrade was finished beside an old member".into());
+        return Err("the upgrade was finished while a member ran the old release".into());
     }
     c.kill(follower);
     let held = applied_index(c).await + 100.0;
@@ -127,7 +127,7 @@ async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -
         let named =
             ["run the newer release", "upgrade this node"].iter().any(|it| log.contains(it));
         if !named || (slot == present && end != ExitOutcome::Code(1)) {
-            return Err(format!("the old release in slot {slot} ended with {end:?}: {log}"));
+            return Err(format!("the old release in slot {slot} exited with {end:?}: {log}"));
         }
         c.record_outcome(format!("old release after the finish:{end:?}"));
         start(c, slot, &c.bin.clone()).await?;
@@ -139,7 +139,7 @@ async fn stop(c: &mut Cluster, slot: usize) -> StepResult {
     c.fault(format!("SIGTERM {slot}"));
     match c.stop(slot).await {
         ExitOutcome::Code(0) => Ok(()),
-        end => Err(format!("SIGTERM of slot {slot} ended with {end:?}: {}", c.log_tail(slot, 4))),
+        end => Err(format!("SIGTERM of slot {slot} exited with {end:?}: {}", c.log_tail(slot, 4))),
     }
 }
 

@@ -24,5 +24,5 @@ pub async fn end_all(c: &Endpoints) -> Result<(), String> {
             Err(_) => tokio::time::sleep(RETRY_AFTER).await,
         }
     }
-    Err(format!("there are leases still, {END_MAX:?} after their clients ended"))
+    Err(format!("leases still exist {END_MAX:?} after their clients stopped"))
 }

@@ -104,7 +104,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     if arguments.disk_fault == Some(DiskFault::Rollback) {
         rollback::strike(&mut c).await;
     }
-    c.log_event("the end: all is healed");
+    c.log_event("end of the run: all faults healed");
     let healed_at = world.now();
     c.heal();
     c.wait(AFTER_MS).await;
@@ -169,7 +169,7 @@ async fn end_clients(c: &mut Cluster, tasks: Vec<JoinHandle<()>>) -> Duration {
     }
     if hanging > 0 {
         c.record_failure(format!(
-            "{hanging} clients have not ended {CLIENT_END_MAX:?} after the end"
+            "{hanging} clients are still running {CLIENT_END_MAX:?} after the end of the run"
         ));
     }
     begun.elapsed()

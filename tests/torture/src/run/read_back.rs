@@ -62,9 +62,7 @@ pub async fn all(world: &SharedWorld, client: &Client, history: &[Op]) -> Result
     if !missing.is_empty() {
         let named = &missing[..missing.len().min(LISTED_MAX)];
         let count = missing.len();
-        world.report_broken(format!(
-            "{count} revisions changed nothing that can be seen: {named:?}"
-        ));
+        world.report_broken(format!("{count} revisions have no visible change: {named:?}"));
     }
     Ok(replay)
 }

@@ -73,7 +73,7 @@ pub fn print(
         "  revisions {} ({}) unknown but applied {} faults {} recovery ms p50 {} p90 {} max {} \
          longest gap {} from {:.1?} after heal {:?}",
         replay.last,
-        if replay.complete { "read back" } else { "as seen" },
+        if replay.complete { "read back" } else { "as observed by clients" },
         unknown_applied(history, replay),
         c.faults.len(),
         outages.percentile(50),
@@ -142,7 +142,7 @@ fn print_endings(c: &Cluster) {
     }
     let logs = c.log_summary();
     println!(
-        "  endings {endings:?} times ms {:?}..{:?} log errors {} warnings {} panics {}",
+        "  outcomes {endings:?} times ms {:?}..{:?} log errors {} warnings {} panics {}",
         ms.iter().min(),
         ms.iter().max(),
         logs.errors,
@@ -183,7 +183,7 @@ fn print_verdict(verdict: &Verdict) {
         report.searched, report.undecided, report.went_back.0, report.went_back.1
     );
     println!(
-        "  leases that ended by themselves {}, at most {} ms after their time; writes refused by the \
+        "  leases expired {}, at most {} ms late; writes refused by the \
          guard of a lost lock {}",
         report.leases_ended, report.lease_overrun_max_ms, report.stale_writes_refused
     );
