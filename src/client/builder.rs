@@ -178,7 +178,7 @@ impl ClientBuilder {
             timeout: self.timeout,
             attempt_timeout: self.attempt_timeout,
             follow_leader: self.follow_leader,
-            follower: OnceLock::new(),
+            leader_tracker: OnceLock::new(),
         };
         Client { inner: Arc::new(inner), scope: super::scope::Scope::default() }
     }

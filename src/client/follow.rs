@@ -32,7 +32,7 @@ impl Client {
         if self.inner.follow_leader && self.inner.pool.len() > 1 {
             let task =
                 tokio::spawn(follow(Arc::downgrade(&self.inner), self.inner.pool.failovers()));
-            let started = self.inner.follower.set(task.abort_handle());
+            let started = self.inner.leader_tracker.set(task.abort_handle());
             debug_assert!(started.is_ok(), "a client starts following once, when it is built");
         }
     }

@@ -15,6 +15,7 @@ use crate::types::limits::RETRY_WINDOW_MS;
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(super) inner: Arc<Inner>,
+    /// The key prefix to which this clone is restricted; empty if it sees every key.
     pub(super) scope: Scope,
 }
 
@@ -23,22 +24,23 @@ pub struct Client {
 pub(super) struct Inner {
     pub(super) pool: Arc<Pool>,
     pub(super) sessions: Sessions,
-    /// Separate sessions for slow writes. In the same session, a slow write would hold back the
-    /// window of the others.
+    /// Separate sessions for slow writes. A session allows only a limited number of writes after
+    /// its oldest unanswered one, so a slow write in a shared session would block the others.
     pub(super) long_sessions: Sessions,
     pub(super) watches: Watches,
     /// The default request timeout.
     pub(super) timeout: Duration,
     pub(super) attempt_timeout: Duration,
+    /// Whether to prefer the leader's endpoint, which saves a forwarding hop.
     pub(super) follow_leader: bool,
-    /// The task that follows the leader.
-    pub(super) follower: OnceLock<AbortHandle>,
+    /// The task that polls for the current leader.
+    pub(super) leader_tracker: OnceLock<AbortHandle>,
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        if let Some(follower) = self.follower.get() {
-            follower.abort();
+        if let Some(leader_tracker) = self.leader_tracker.get() {
+            leader_tracker.abort();
         }
     }
 }

@@ -42,9 +42,11 @@ pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<
             None => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "no metrics\n"),
         },
         _ => {
-            let mut condition = api.service.condition();
-            condition.is_learner &= api.trusted.is_some();
-            match condition.probe(path, query, is_serving(api)).await {
+            let mut node_health = api.service.condition();
+            // A learner fails `/readyz`, as in etcd, but only under `chainfire etcd`. `trusted` is
+            // set exactly in that mode.
+            node_health.is_learner &= api.trusted.is_some();
+            match node_health.probe(path, query, is_serving(api)).await {
                 Some((true, body)) => respond(StatusCode::OK, TEXT, body),
                 Some((false, body)) => respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body),
                 None => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),

@@ -1,4 +1,6 @@
 //! `--cors` and `--host-whitelist`: which web pages and host names may use the HTTP routes.
+//!
+//! Both lists are in `Api::mode`, which holds the settings from etcd's flags.
 
 use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN, VARY};
 use http::uri::Authority;

@@ -8,18 +8,18 @@
 //! | `/version` | the release, as JSON |
 //! | `/openapi.json` | the description of this API |
 //! | `/v1/...` | the store: see [`gateway`] |
-//! | `/ui` | the console, with the feature of that name |
+//! | `/ui` | the web console, if built with the Cargo feature `console` |
 //!
 //! HTTP clients must not be able to disturb the node. The number of connections is limited, and a
-//! connection beyond the limit is closed at once. For each request there are limits on the time for
-//! its head, its body, the work and sending the response, on the size of head and body, and on the
-//! bytes in memory. During a shutdown `/readyz` fails first, then the listener stops accepting, and
-//! requests in flight are completed.
+//! connection beyond the limit is closed at once. Timeouts apply to reading a request's headers,
+//! reading its body, processing it and sending the response. The sizes of the headers and the body
+//! are limited, and so are the bytes held in memory. During a shutdown `/readyz` fails first, then
+//! the listener stops accepting, and requests in flight are completed.
 
 #[cfg(feature = "console")]
 mod console;
 pub mod gateway;
-mod plain_refusal;
+mod https_required;
 mod readiness;
 mod routes;
 mod server;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::gateway::{Gateway, Remote};
 use super::timed_writes::TimedWrites;
-use super::{Readiness, plain_refusal, routes};
+use super::{Readiness, https_required, routes};
 use crate::auth::target::TARGET_BYTES_MAX;
 use crate::auth::verify::HEADER_BYTES_MAX;
 use crate::config::HttpConfig;
@@ -161,7 +161,7 @@ impl Protocol for HttpProtocol {
 
     async fn refuse_plain(&self, refused: PlainConnection) {
         self.metrics.connection_refused(self.name, "no_tls");
-        plain_refusal::refuse_plain(refused.socket, refused.until).await;
+        https_required::refuse_plain(refused.socket, refused.until).await;
     }
 
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {

@@ -125,6 +125,7 @@ fn validate_name(what: &str, name: &str, rules: RequestRules) -> Result<(), Acce
     if rules.is_name(name) {
         return Ok(());
     }
+    // Commands in format 1, which Chainfire 0.1 wrote, have stricter rules for names.
     let what = match rules.is_format_1() {
         true => format!("name of a {what}: give 1 to 128 of the characters a-z A-Z 0-9 . _ -"),
         false => format!("{what} name: use 1 to 256 bytes, no control characters and no leading @"),
@@ -154,6 +155,7 @@ fn validate_key(key: &AccessKey, rules: RequestRules) -> Result<(), AccessError>
     if *is_temporary && *ends_seconds == 0 {
         return Err(AccessError::Invalid { what: "temporary key: say when it ends".to_owned() });
     }
+    // An access key may be restricted to reading one range.
     if let Some(range) = only_reads {
         validate_granted(range, rules)?;
     }
@@ -231,6 +233,8 @@ fn record_key_use(tables: &AccessTables, day: u32, keys: &[String]) -> Vec<Acces
         .collect()
 }
 
+/// Replaces secrets with the same secrets encrypted under another master key. `of` is the access
+/// key's ID or, for a password, the user's name. A secret that has changed since is skipped.
 fn reseal(tables: &AccessTables, keys: &[Resealed], passwords: &[Resealed]) -> Vec<AccessEdit> {
     let keys = keys.iter().filter_map(|Resealed { of, version, sealed }| {
         let key = tables.keys.get(of).filter(|key| key.version == *version)?;
@@ -245,8 +249,8 @@ fn reseal(tables: &AccessTables, keys: &[Resealed], passwords: &[Resealed]) -> V
     keys.chain(passwords).collect()
 }
 
-/// Several nodes may propose this, and again after a restart. Only the first proposal has an
-/// effect.
+/// Creates the root user and its first access key. Several nodes may propose this, and may do so
+/// again after a restart. Only the first proposal has an effect.
 fn bootstrap(tables: &AccessTables, key: &AccessKey) -> Vec<AccessEdit> {
     if tables.is_bootstrapped() {
         return Vec::new();

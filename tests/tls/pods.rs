@@ -17,6 +17,10 @@ use crate::support::launch::{PROGRAM, Process};
 use crate::tls::certificates::Authority;
 
 const PODS_MAX: usize = 5;
+/// The exit code of a node that was removed from the cluster.
+const EXIT_REMOVED: i32 = 13;
+/// The exit code of a node whose ID belongs to another data directory.
+const EXIT_WRONG_DIRECTORY: i32 = 14;
 
 struct StatefulSet {
     running: BTreeMap<usize, Process>,
@@ -68,7 +72,7 @@ impl StatefulSet {
         self.root.path().join(format!("{pod}/{name}"))
     }
 
-    /// Replaces what Kubernetes provides: the variable, the names and the mounts.
+    /// Replaces what Kubernetes provides: `$(POD)`, the pods' DNS names and the volume mounts.
     fn localize(&self, pod: usize, text: &str) -> String {
         let mut text = text.replace("$(POD)", &format!("chainfire-{pod}"));
         for other in 0..PODS_MAX {
@@ -129,7 +133,7 @@ impl StatefulSet {
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
-    /// Waits until exactly the running pods are voters, and each of them has the key.
+    /// Waits until exactly the running pods are voters, and each of them serves the test key `k`.
     fn expect_members(&self) {
         wait_for("every pod votes", || {
             let listed = self.run(&["member", "list"]).ok()?;
@@ -169,7 +173,7 @@ fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
     let earlier = set.volume(3, "data/node.removed");
     fs::create_dir(&earlier).expect("created");
     fs::copy(set.volume(3, "data/node/FORMAT"), earlier.join("FORMAT")).expect("copied");
-    assert_eq!(set.launch(3).wait_exit().code(), Some(13));
+    assert_eq!(set.launch(3).wait_exit().code(), Some(EXIT_REMOVED));
     assert!(set.volume(3, "data/node.removed.1/FORMAT").exists(), "the earlier copy is kept");
     assert!(set.volume(3, "data/node.removed/state").exists());
     set.start(&[3]);
@@ -190,7 +194,7 @@ fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
     let mut early = set.launch(1);
     early.wait_logged("--initial-cluster");
     set.start(&[0, 2]);
-    assert_eq!(early.wait_exit().code(), Some(14));
+    assert_eq!(early.wait_exit().code(), Some(EXIT_WRONG_DIRECTORY));
     assert_eq!(set.start(&[1]), 0);
     set.expect_members();
 }

@@ -1,4 +1,6 @@
 //! The flags of etcd 3.4 to 3.7, and how each is treated. Names omit the prefix `experimental-`.
+//!
+//! A *takeover* is an in-place migration, in which Chainfire starts on etcd's data directory.
 
 /// How a flag is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +99,7 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-srv-name \
     discovery-proxy discovery-cert discovery-key discovery-cacert discovery-user discovery-password";
 
-/// Flags that release 0.3 ignored, with any value or none. An invalid value is only a warning.
+/// Flags that Chainfire 0.3 ignored, with any value or none. An invalid value is only a warning.
 pub(super) const LENIENT: [&str; 7] = [
     "enable-log-rotation",
     "initial-cluster-token",

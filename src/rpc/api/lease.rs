@@ -59,6 +59,7 @@ impl WireSize for LeaseResponse {
             Self::List(ids, _) => ids.len() * LEASE_ID_BYTES,
             Self::TimeToLive(status) => {
                 let keys = status.iter().flat_map(|status| &status.keys);
+                // `PART_BYTES` allows for the encoding overhead of each key.
                 keys.map(|key| key.len() + PART_BYTES).sum()
             }
         }

@@ -86,10 +86,10 @@ impl Tail {
     }
 
     /// Evicts the oldest entries until at most `bytes_max` are left. Entries of writes after
-    /// `committed_sequence` are kept.
-    pub(super) fn evict(&mut self, bytes_max: usize, committed_sequence: u64) {
+    /// `on_disk_sequence` are kept, because they cannot be read from the disk yet.
+    pub(super) fn evict(&mut self, bytes_max: usize, on_disk_sequence: u64) {
         while self.bytes > bytes_max
-            && self.entries.front().is_some_and(|first| first.sequence <= committed_sequence)
+            && self.entries.front().is_some_and(|first| first.sequence <= on_disk_sequence)
         {
             self.pop_front();
         }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_an_uncommitted_write_are_not_evicted() {
+    fn entries_that_are_not_on_disk_are_not_evicted() {
         let mut tail = tail();
         tail.evict(500, 3);
         assert_eq!((tail.first_index(), tail.bytes()), (Some(13), 700));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rewritten_index_is_kept_until_its_second_write_is_committed() {
+    fn a_rewritten_index_is_kept_until_its_second_write_is_on_disk() {
         let mut tail = tail();
         tail.truncate(11);
         tail.push(entry(11, 0), 11);

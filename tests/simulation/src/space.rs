@@ -15,8 +15,8 @@ use crate::timeline::{abort, count};
 const PREFIX: &str = "fill/";
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
-/// Puts keys whose tombstones are larger than their values. Returns whether the write was rejected
-/// for lack of space.
+/// Puts long keys with one-byte values. A tombstone contains its key, so deleting them needs space
+/// too. Returns whether the write was rejected for lack of space.
 pub async fn add_keys(client: Client, mut rng: Rng) -> bool {
     let key_digits = *rng.one_of(&[200, 1_000, 1_900]);
     let puts: Vec<_> =

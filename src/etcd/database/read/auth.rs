@@ -26,10 +26,10 @@ const DELETE_USER: u64 = 1101;
 const CHANGE_PASSWORD: u64 = 1103;
 const GRANT_ROLE: u64 = 1104;
 const REVOKE_ROLE: u64 = 1105;
-const ADD_ROLE: u64 = 1200;
-const DELETE_ROLE: u64 = 1201;
-const GRANT_PERMISSION: u64 = 1203;
-const REVOKE_PERMISSION: u64 = 1204;
+pub(super) const ADD_ROLE: u64 = 1200;
+pub(super) const DELETE_ROLE: u64 = 1201;
+pub(super) const GRANT_PERMISSION: u64 = 1203;
+pub(super) const REVOKE_PERMISSION: u64 = 1204;
 
 /// The buckets `auth`, `authUsers` and `authRoles`.
 #[derive(Clone, Default)]

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use super::auth::AuthStore;
+use super::auth::{ADD_ROLE, AuthStore, DELETE_ROLE, GRANT_PERMISSION, REVOKE_PERMISSION};
 use super::{Accounts, Backend, Membership, ReadError, Wal, visit_changes};
 use crate::etcd::database::bolt::fnv_1a;
 
@@ -17,7 +17,7 @@ pub fn etcd_wal(bytes: &[u8]) {
     }
     Membership::of_snapshot(bytes).unwrap_or_default().apply(bytes, |_, _| true);
     let mut auth = AuthStore::default();
-    for kind in [1200, 1203, 1204, 1201] {
+    for kind in [ADD_ROLE, GRANT_PERMISSION, REVOKE_PERMISSION, DELETE_ROLE] {
         auth.apply(b"", kind, bytes);
     }
 }

@@ -1,7 +1,8 @@
 //! A cache of the number of keys in blocks of adjacent keys, so that a count need not visit them.
 //!
 //! A count over many keys creates the blocks, and apply keeps them current. A journal of the latest
-//! creates and deletes adjusts a count from the newest revision to the reader's.
+//! creates and deletes adjusts a count from the newest revision to the reader's. A block is *known*
+//! if its count is cached, and *unknown* otherwise.
 //!
 //! # Invariants
 //! - A known block holds its number of keys after the last recorded change.
@@ -30,7 +31,7 @@ const ENTRY_BYTES: usize = 56;
 /// Sorts after every key.
 pub(crate) const AFTER_ALL: &[u8] = &[u8::MAX; KEY_BYTES_MAX + 1];
 
-/// The blocks of one state.
+/// The cached key counts of one key-value store.
 #[derive(Debug)]
 pub(crate) struct KeyCounts(Mutex<Counts>);
 
