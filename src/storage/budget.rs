@@ -155,6 +155,13 @@ pub(crate) fn delete_growth_max(used: u64) -> u64 {
     used / 2 * COPIES
 }
 
+/// Returns how many bytes of pages a transaction may need, if it writes changes that take `changed`
+/// bytes of memory to a state of `used` bytes. It can copy every page, and the transaction after it
+/// must still find a few.
+pub(crate) fn transaction_max(used: u64, changed: u64) -> u64 {
+    used + COPIES * changed + (256 << 10)
+}
+
 /// Returns whether another `bytes` of a copy of `copy_bytes` fit on a disk. The state and the log
 /// need space to keep working, so the size of the copy or the margin, whichever is less, must stay
 /// free.

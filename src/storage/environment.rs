@@ -21,6 +21,7 @@
 )]
 
 mod reader_table;
+mod readers;
 
 use std::fs;
 use std::io::{self, Seek as _, Write as _};
@@ -32,6 +33,8 @@ use std::sync::{Arc, OnceLock};
 
 use heed::{CompactionOption, EnvFlags, EnvOpenOptions, RoTxn, RwTxn, WithoutTls};
 
+use self::readers::Readers;
+pub(crate) use self::readers::Reading;
 use super::damage_report::DamageReport;
 use super::error::is_disk_full;
 use super::layout::VALUE_BYTES_MAX;
@@ -99,6 +102,7 @@ pub(crate) struct Environment {
     /// The length of the file, including the hole at its end.
     length: Arc<AtomicU64>,
     damage: DamageReport,
+    readers: Arc<Readers>,
 }
 
 impl Environment {
@@ -132,9 +136,10 @@ impl Environment {
         env.clear_stale_readers().map_err(failed)?;
         let page_bytes = PageFile::open(&directory.join(DATABASE))?;
         let page_bytes = page_bytes.map_or(0, |file| file.page_bytes() as u64);
-        let (path, length) = (directory.to_owned(), Arc::default());
+        let (path, length, readers) = (directory.to_owned(), Arc::default(), Arc::default());
         let (durability, damage) = (options.durability, DamageReport::default());
-        let environment = Self { env, path, map_bytes, page_bytes, durability, length, damage };
+        let environment =
+            Self { env, path, map_bytes, page_bytes, durability, length, damage, readers };
         environment.extend_hole();
         Ok(environment)
     }
@@ -187,6 +192,16 @@ impl Environment {
     /// across an `.await`, a wait for a client or a network send.
     pub(crate) fn read(&self) -> Result<RoTxn<'_, WithoutTls>, StorageError> {
         self.env.read_txn().map_err(|source| self.error("read", source))
+    }
+
+    /// The readers that run beside the writer.
+    pub(crate) fn readers(&self) -> &Readers {
+        &self.readers
+    }
+
+    /// Returns how much the file can grow before its map or its disk is full.
+    pub(crate) fn extendable_bytes(&self) -> Result<u64, StorageError> {
+        Ok(disk_space(&self.path)?.free_bytes.min(self.map_bytes.saturating_sub(self.used_bytes())))
     }
 
     /// Begins the write transaction. Blocks while another one is open. It must be committed or
@@ -242,6 +257,7 @@ impl Environment {
         // The write lock prevents a commit between the start of the read transaction and the read
         // of its meta page.
         let no_commit = self.write()?;
+        let _reading = self.readers.enter();
         let txn = self.read()?;
         let file = PageFile::open(&path).map_err(|error| self.damage.report(error))?;
         let file = file.ok_or_else(|| failed(PageError::Meta { page: 0 }))?;

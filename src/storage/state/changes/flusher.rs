@@ -6,21 +6,27 @@
 //!
 //! Between flushes it removes compacted versions (see `compaction`).
 //!
+//! A transaction copies the pages that it changes. LMDB reuses the originals only after one more
+//! commit, and only once every earlier reader has ended. Until then the file grows. So if the file
+//! cannot grow enough, the flusher first makes those pages reusable.
+//!
 //! A failed transaction is fatal. The failure is reported, the store rejects further entries, and
 //! the thread exits. The unflushed changes stay readable in memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use super::compaction::{compact_step, flush_step_versions, idle_step_versions};
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::runtime::panic_point;
-use crate::storage::StorageError;
+use crate::storage::{StorageError, budget};
 
 use crate::storage::layout::meta::CompactionProgress;
 
+use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::{Overflowed, TableWriter};
 use crate::storage::state::shared::flush_control::Work;
 use crate::storage::state::shared::head::Frozen;
@@ -28,6 +34,8 @@ use crate::storage::state::shared::space::measure;
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 
 const NAME: &str = "state-flusher";
+/// How long a transaction waits for the pages that readers hold. It may also fit without them.
+const READERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Starts the thread.
 pub(crate) fn spawn(core: Arc<StateCore>) -> Result<JoinHandle<()>, StorageError> {
@@ -83,6 +91,7 @@ fn write(
     before: &FlushState,
     removable: Option<u64>,
 ) -> Result<(CompactionProgress, Vec<Overflowed>), StorageError> {
+    let is_tight = reclaim_pages(core, &frozen.tables, frozen.bytes)?;
     let mut writer = TableWriter::begin(&frozen.tables)?;
 
     let generation = frozen.generation.read();
@@ -90,7 +99,11 @@ fn write(
     let compaction = match removable.and_then(|it| before.compaction.pending(it)) {
         Some(pending) => {
             let growable = core.measured_space().budget.growable;
-            compact_step(&mut writer, pending, flush_step_versions(generation.changes(), growable))?
+            let versions = match is_tight {
+                true => idle_step_versions(growable),
+                false => flush_step_versions(generation.changes(), growable),
+            };
+            compact_step(&mut writer, pending, versions)?
         }
         None => before.compaction,
     };
@@ -106,12 +119,13 @@ fn write(
 fn compact_while_idle(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     let tables = Arc::clone(&core.head().tables);
-    let mut writer = TableWriter::begin(&tables)?;
-    let mut meta = tables.meta(writer.txn())?;
+    let mut meta = tables.meta(tables.read()?.txn())?;
     let removable = core.note_compaction(flushing.compaction, meta.removable_revision());
     let Some(pending) = removable.and_then(|it| flushing.compaction.pending(it)) else {
         return Ok(());
     };
+    reclaim_pages(core, &tables, 0)?;
+    let mut writer = TableWriter::begin(&tables)?;
     let versions = idle_step_versions(core.measured_space().budget.growable);
     meta.compaction = compact_step(&mut writer, pending, versions)?;
     writer.write_meta(&meta)?;
@@ -121,4 +135,23 @@ fn compact_while_idle(core: &StateCore) -> Result<(), StorageError> {
     flushing.compaction = meta.compaction;
     measure(core)?;
     Ok(())
+}
+
+/// Makes every free page reusable, if a transaction with `changed_bytes` of changes might not fit
+/// otherwise. Returns whether that was necessary.
+fn reclaim_pages(
+    core: &StateCore,
+    tables: &Arc<Tables>,
+    changed_bytes: usize,
+) -> Result<bool, StorageError> {
+    let environment = tables.environment();
+    let needed = budget::transaction_max(core.measured_space().stored_bytes, changed_bytes as u64);
+    if environment.extendable_bytes()? >= needed {
+        return Ok(false);
+    }
+    TableWriter::repeat_commit(tables)?;
+    if !environment.readers().wait(READERS_WAIT_MAX) {
+        tracing::warn!("a long read keeps the database from reusing pages, and space is low");
+    }
+    Ok(true)
 }

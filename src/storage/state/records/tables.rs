@@ -11,7 +11,7 @@ use super::checked::{self, CheckedTable};
 use super::deleted_spans::DeletedSpans;
 use crate::storage::StorageError;
 use crate::storage::damage_report::DamageReport;
-use crate::storage::environment::{Durability, Environment, EnvironmentOptions};
+use crate::storage::environment::{Durability, Environment, EnvironmentOptions, Reading};
 use crate::storage::layout::history::{HistoryRecord, decode_history_record};
 use crate::storage::layout::keys::{KeyRecord, decode_key_record};
 use crate::storage::layout::meta::{
@@ -128,9 +128,10 @@ impl Tables {
 
     /// Begins a read transaction.
     pub(crate) fn read(self: &Arc<Self>) -> Result<TableReader, StorageError> {
+        let _reading = self.environment.readers().enter();
         let txn = self.environment.heed().clone().static_read_txn();
         let txn = txn.map_err(|source| self.environment.error("read", source))?;
-        Ok(TableReader { txn, tables: Arc::clone(self) })
+        Ok(TableReader { txn, tables: Arc::clone(self), _reading })
     }
 
     /// The error for a record of `table` that does not decode.
@@ -209,6 +210,7 @@ impl Tables {
 pub(crate) struct TableReader {
     txn: RoTxn<'static, WithoutTls>,
     tables: Arc<Tables>,
+    _reading: Reading,
 }
 
 impl TableReader {
