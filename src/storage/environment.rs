@@ -26,12 +26,12 @@ mod readers;
 use std::fs;
 use std::io::{self, Seek as _, Write as _};
 use std::os::fd::RawFd;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use heed::{CompactionOption, EnvFlags, EnvOpenOptions, RoTxn, RwTxn, WithoutTls};
+use heed::{EnvFlags, EnvOpenOptions, RoTxn, RwTxn, WithoutTls};
 
 use self::readers::Readers;
 pub(crate) use self::readers::Reading;
@@ -298,23 +298,6 @@ impl Environment {
         // If the file remains, the next probe overwrites it.
         let _removed = fs::remove_file(&path);
         outcome
-    }
-
-    /// Writes a compacted copy of the environment into the new `directory`, and syncs it.
-    /// Concurrent writes are allowed.
-    pub(crate) fn copy_without_free_pages(&self, directory: &Path) -> Result<(), StorageError> {
-        fs::create_dir(directory)
-            .map_err(|source| StorageError::io("create directory", directory, source))?;
-        let path = directory.join(DATABASE);
-        let failed = |source| StorageError::io("write a copy to", &path, source);
-        let mut options = fs::File::options();
-        options.read(true).write(true).create_new(true).mode(0o600);
-        let mut file = options.open(&path).map_err(failed)?;
-        self.env
-            .copy_to_file(&mut file, CompactionOption::Enabled)
-            .map_err(|source| self.error("copy", source))?;
-        file.sync_all().map_err(failed)?;
-        durable_file::sync_directory(directory)
     }
 
     /// Wraps an LMDB error, and reports it if it indicates corruption. `action` is as in

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::changes::compaction::count_step;
 use super::changes::flusher;
-use super::maintenance::defragment::{DefragmentError, defragment};
+use super::maintenance::defragment::{DefragmentError, await_removal, defragment};
 use super::maintenance::scrub;
 use super::memory::deletes::StagedDeletes;
 use super::options::StateOptions;
@@ -372,6 +372,7 @@ impl StateStore {
     /// See [`DefragmentError`]. The state is unchanged.
     pub async fn defragment(&self) -> Result<Defragmented, DefragmentError> {
         let core = self.core.clone();
+        await_removal(&core).await;
         blocking(move || defragment(&core)).await
     }
 

@@ -1,14 +1,15 @@
 //! Defragmentation, which returns unused space to the file system.
 //!
-//! LMDB reuses free pages, but its file never shrinks. So a compacted copy is made in a new epoch,
-//! while reads and writes continue:
+//! LMDB reuses free pages, but its file never shrinks, and deletes leave pages partly empty. So the
+//! state is exported and loaded into a new epoch, like a snapshot, which fills every page. Reads and
+//! writes continue:
 //!
 //! ```text
 //! verify ──> copy ──> verify the copy ──> write what was flushed meanwhile ──> CURRENT names the copy
 //! ```
 //!
 //! The copy lacks the changes that are flushed while it is made, so these are kept in memory.
-//! Flushes wait only while the last of them are written to the copy.
+//! Flushes wait only while the last of them are written to the copy, and apply does not wait.
 //!
 //! # On failure
 //! Nothing has changed until `CURRENT` names the copy, and the copy is removed. A crash at any
@@ -16,8 +17,12 @@
 //! for any read, and the node repairs itself.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use crate::failpoint::crash_point;
+use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::environment::{Durability, disk_space};
 use crate::storage::layout::meta::CompactionProgress;
@@ -28,11 +33,17 @@ use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::space::{check_fits, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, MissedFlushes};
+use crate::storage::state::snapshots::export::{Export, Isolation};
+use crate::storage::state::snapshots::fill::fill_from_export;
 use crate::types::Defragmented;
 
 /// The maximum number of catch-up rounds. Under load the copy may never catch up, so the last round
 /// blocks flushes however much is left.
 const ROUNDS_MAX: usize = 8;
+/// How often the removal of compacted history is checked before the copy begins.
+const REMOVAL_POLL: Duration = Duration::from_millis(10);
+/// The copy begins anyway if that removal has not advanced for this long, because a reader holds it.
+const REMOVAL_STALL_MAX: Duration = Duration::from_secs(2);
 
 /// Why a defragmentation failed. The state is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -65,19 +76,36 @@ pub enum DefragmentError {
     Storage(#[from] StorageError),
 }
 
+/// Waits until the history that is compacted now has left the disk, so that it is not copied.
+pub(crate) async fn await_removal(core: &Arc<StateCore>) {
+    let compacted = core.head().position.removable_revision();
+    let (mut last, mut advanced) = (None, Instant::now());
+    while core.is_compacting() && advanced.elapsed() < REMOVAL_STALL_MAX {
+        core.request_flush();
+        sleep(REMOVAL_POLL).await;
+        let core = Arc::clone(core);
+        let progress = blocking(move || core.flushing().compaction).await;
+        if progress.pending(compacted).is_none() || progress.cursor.main > compacted {
+            return;
+        } else if last.replace(progress) != Some(progress) {
+            advanced = Instant::now();
+        }
+    }
+}
+
 /// Replaces the state's database with a compacted copy. Blocks.
 pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentError> {
     // Do not queue: each waiter would hold a thread, and then copy everything again.
     let _building = core.try_building().ok_or(DefragmentError::Busy)?;
     let epoch = EpochDirectory::after_all(&core.directory().state_path())?;
-    // Verify the original first. LMDB's copy trusts every page, and a corrupt copy would not show
+    // Verify the original first. LMDB trusts every page, and a corrupt copy would not show
     // which of the two is at fault.
     let current = Arc::clone(&core.head().tables);
     current.environment().read_pages(verify_pages)?;
     drop(current);
     let (old, old_epoch) = begin(core)?;
     let before_bytes = old.environment().file_bytes()?;
-    let switched = build(core, &old, &epoch).and_then(|mut copy| {
+    let switched = build(core, &epoch).and_then(|mut copy| {
         copy.switch(core, &old_epoch, &epoch)?;
         Ok(copy.tables.environment().file_bytes()?)
     });
@@ -118,12 +146,17 @@ fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentEr
 }
 
 /// Makes the copy and verifies it.
-fn build(
-    core: &StateCore,
-    old: &Tables,
-    epoch: &EpochDirectory,
-) -> Result<CompactedCopy, DefragmentError> {
-    old.environment().copy_without_free_pages(&epoch.path())?;
+fn build(core: &StateCore, epoch: &EpochDirectory) -> Result<CompactedCopy, DefragmentError> {
+    let copy = |isolation| {
+        epoch.remove()?;
+        let tables = Tables::open(&epoch.path(), core.options().map_bytes, Durability::OnDemand)?;
+        fill_from_export(&Arc::new(tables), &Export::open(core, isolation)?)
+    };
+    match copy(Isolation::Pause) {
+        // The node needed space, and removed history that the export had yet to read.
+        Err(StorageError::ExportOutdated) => copy(Isolation::Transaction)?,
+        copied => copied?,
+    }
     crash_point("defragment.copied");
     verify(&epoch.path())?;
     let tables = Tables::open(&epoch.path(), core.options().map_bytes, Durability::EveryCommit)?;
@@ -152,7 +185,7 @@ impl CompactedCopy {
             // A snapshot was installed meanwhile.
             return Err(DefragmentError::Busy);
         }
-        // The other meta page of a fresh copy describes an empty database.
+        // The other meta page of a fresh copy describes an incomplete database.
         TableWriter::repeat_commit(&self.tables)?;
         core.watch_for_damage(&self.tables);
         crash_point("defragment.before_switch");

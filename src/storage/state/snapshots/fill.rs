@@ -7,17 +7,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
+use super::export::Export;
 use crate::runtime::run_in_parallel;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::migrate::records;
-use crate::storage::snapshot::{Chunks, SnapshotFile, SnapshotHeader};
+use crate::storage::snapshot::{Chunks, PieceReader, SnapshotFile, SnapshotHeader};
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::space::check_fits;
+use crate::types::snapshot_stream::StreamCursor;
 
 /// A transaction ends with the chunk that takes it beyond this many bytes of records.
 const TRANSACTION_BYTES: usize = 8 << 20;
+/// A local copy is synced after this many pieces, because a large sync would delay those of the log.
+const SYNC_PIECES: u64 = 4;
 const THREAD_NAME: &str = "state-fill-sync";
 
 /// Appends the records of `file` for which `includes` returns true, and verifies the file. A second
@@ -42,6 +46,23 @@ pub(crate) fn fill(
     let (filled, synced) = run_in_parallel(THREAD_NAME, append_all, sync)
         .map_err(|source| StorageError::Thread { name: THREAD_NAME, source })?;
     filled.and(synced)
+}
+
+/// Appends the records of an export of this node's own state, and syncs them. Blocks.
+pub(crate) fn fill_from_export(tables: &Arc<Tables>, export: &Export) -> Result<(), StorageError> {
+    let (environment, mut cursor) = (tables.environment(), StreamCursor::default());
+    for pieces in 1_u64.. {
+        let piece = export.piece(&cursor)?;
+        let mut chunks = PieceReader::new(vec![piece.chunks]);
+        while append(tables, export.header(), environment.path(), &mut chunks, |_, _| true)? {}
+        cursor = piece.next;
+        if export.ends_at(&cursor) {
+            break;
+        } else if pieces.is_multiple_of(SYNC_PIECES) {
+            environment.sync()?;
+        }
+    }
+    environment.sync()
 }
 
 /// Commits the next chunks of the snapshot at `path`. Returns whether more may follow. Blocks.
