@@ -65,9 +65,9 @@ pub(super) async fn run(
     }
     terminal.flush()?;
     if response.deleted > 0 {
-        let before = response.revision - 1;
+        let advice = undo_advice(global, &client, &range, response.revision - 1).await;
         // The delete has succeeded, so a failure to print the advice is ignored.
-        let _ = writeln!(io::stderr(), "{}", undo_advice(global, &range, before));
+        let _ = writeln!(io::stderr(), "{advice}");
     }
     Ok(())
 }

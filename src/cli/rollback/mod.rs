@@ -12,6 +12,7 @@ mod source;
 use std::cmp::Ordering;
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
@@ -31,6 +32,9 @@ use crate::client::{Client, Condition, Error, Step, Txn};
 use crate::json::Base64;
 use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::types::{KeyRange, KeyValue, Operation, PutRequest};
+
+/// How long a finished command waits for the status on which its advice depends.
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most bytes of keys and values in one transaction, unless it has a single key.
 const BATCH_BYTES_MAX: usize = 512 * 1_024;
@@ -260,11 +264,36 @@ pub(super) async fn run(
     let mut done = 0;
     let applied = apply(changes(), total, &mut done).await;
     applied.map_err(|source| CommandError::Rollback { done, total, source: Box::new(source) })?;
-    Ok(writeln!(io::stderr(), "{}", undo_advice(global, &range, current))?)
+    let advice = undo_advice(global, &client, &range, current).await;
+    Ok(writeln!(io::stderr(), "{advice}")?)
+}
+
+/// Returns how to roll `range` back to `revision`, or why that will not work.
+pub(super) async fn undo_advice(
+    global: &GlobalOptions,
+    client: &Client,
+    range: &KeyRange,
+    revision: u64,
+) -> String {
+    let command = undo_command(global, range, revision);
+    let Ok(status) = client.cluster().status().timeout(ADVICE_TIMEOUT).await else {
+        return command;
+    };
+    let (used, limit) = (status.space.used_bytes, status.space.limit_bytes);
+    // The members' sizes differ slightly, and history is compacted early from three quarters on.
+    if status.compact_revision > revision || used > limit - limit / 16 {
+        "the store is full, so the earlier values are compacted to free space; only a backup or the \
+         archive can bring them back"
+            .to_owned()
+    } else if used > limit - limit / 4 {
+        format!("the store is nearly full, so its history may be compacted at once\n{command}")
+    } else {
+        command
+    }
 }
 
 /// Returns a message that ends with the command that rolls `range` back to `revision`.
-pub(super) fn undo_advice(global: &GlobalOptions, range: &KeyRange, revision: u64) -> String {
+fn undo_command(global: &GlobalOptions, range: &KeyRange, revision: u64) -> String {
     let key = quoted_bytes(&range.key);
     let (keys, flag) = if *range == KeyRange::all() {
         ("''".to_owned(), " --prefix")

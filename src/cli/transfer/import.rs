@@ -71,7 +71,9 @@ pub(in crate::cli) async fn run(
         }
         (_, error) => error,
     };
-    let client = global.client()?.connect().await?;
+    // A full store holds writes for a while, and others queue behind them. An attempt that timed
+    // out meanwhile would turn the refusal into an unknown outcome.
+    let client = global.client()?.attempt_timeout(global.timeout).connect().await?;
     let checked = input.check().await.map_err(add_file_name);
     checked.map_err(|source| CommandError::Import { written: 0, source: Box::new(source) })?;
     let mut lines = input.pairs();
