@@ -246,6 +246,7 @@ impl<'a> Action<'a> {
             LogOperation::Etcd(change) => Self::Etcd(change),
             // Apply unwraps a scanned transaction before it checks permissions, and no client sends one.
             LogOperation::InitializeStore(_)
+            | LogOperation::ReportSpace(_)
             | LogOperation::ReplaceStoreId(_)
             | LogOperation::ScannedTxn(_) => Self::InitializeStore,
         }

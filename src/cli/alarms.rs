@@ -8,6 +8,7 @@ use super::json::AlarmJson;
 use super::status::require_all_responded;
 use super::terminal::Terminal;
 use crate::types::NodeStatus;
+use crate::types::space::SpaceLimit;
 
 /// The subcommands of `alarm`.
 #[derive(Debug, Subcommand)]
@@ -21,9 +22,14 @@ pub(super) async fn list(
     global: &GlobalOptions,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
-    let statuses = each.iter().filter_map(|(_, status)| status.as_ref().ok());
-    let alarms: Vec<_> = statuses.flat_map(alarms).collect();
+    let cluster = global.one_shot_client()?.build()?.cluster();
+    let (each, mut alarms) = (cluster.status_of_each().await, Vec::new());
+    for (endpoint, (_, status)) in each.iter().enumerate() {
+        let Ok(status) = status else { continue };
+        let limits =
+            if status.space.is_full { cluster.space_limits(endpoint).await } else { Vec::new() };
+        alarms.extend(alarms_of(status, &limits));
+    }
     if global.json() {
         terminal.json(&alarms)?;
     } else {
@@ -36,13 +42,15 @@ pub(super) async fn list(
     require_all_responded(each)
 }
 
-fn alarms(status: &NodeStatus) -> Vec<AlarmJson<'_>> {
+fn alarms_of<'a>(status: &'a NodeStatus, limits: &[SpaceLimit]) -> Vec<AlarmJson<'a>> {
     let alarm =
         |alarm, detail| AlarmJson { alarm, node_id: status.node_id, name: &status.name, detail };
     let space = status.space;
     let no_space = space.is_full.then(|| {
         let (used, limit) = (space.used_bytes, space.limit_bytes);
-        alarm("NoSpace", format!("{used} of {limit} bytes used; writes that add data are refused"))
+        let cause = SpaceLimit::nearest(limits.iter(), limit).map(|it| format!(": {it}"));
+        let found = format!("{used} of {limit} bytes used; writes that add data are refused");
+        alarm("NoSpace", found + &cause.unwrap_or_default())
     });
     let untrusted =
         status.untrusted.iter().map(|reason| alarm("Untrusted", reason.name().to_owned()));
@@ -77,10 +85,10 @@ mod tests {
             written_format: 1,
             log_size_bytes: 0,
         };
-        assert!(alarms(&status).is_empty());
+        assert!(alarms_of(&status, &[]).is_empty());
         status.space.is_full = true;
         status.untrusted = vec![Distrust::StateDiffers { index: 5 }];
-        let names: Vec<_> = alarms(&status).iter().map(|alarm| alarm.alarm).collect();
+        let names: Vec<_> = alarms_of(&status, &[]).iter().map(|alarm| alarm.alarm).collect();
         assert_eq!(names, ["NoSpace", "Untrusted"]);
     }
 }

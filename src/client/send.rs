@@ -23,7 +23,12 @@ use super::session::Sessions;
 use crate::entropy;
 use crate::rpc::api::WriteRequest;
 use crate::rpc::transport::call_context;
+use crate::types::command_format::COMMAND_FORMAT_5;
+use crate::types::space::SpaceLimit;
 use crate::types::{Operation, OperationResponse, RequestError, RequestId};
+
+/// The timeout of each call that looks up why the store is full.
+const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A callback that receives the number of keys that a delete has processed so far.
 pub(super) type Progress = dyn Fn(u64) + Send + Sync;
@@ -266,6 +271,10 @@ impl Inner {
             | AttemptError::ResponseUndeliverable { .. }
             | AttemptError::Refused(_) => false,
         };
+        let no_space = match &error {
+            AttemptError::Refused(refusal @ RequestError::NoSpace { .. }) => Some(refusal.clone()),
+            _ => None,
+        };
         let next = call.attempts.next(error, remaining, entropy::draw());
         let fail_over = is_unreachable || matches!(next, Next::Retry { fail_over: true, .. });
         if fail_over {
@@ -284,7 +293,26 @@ impl Inner {
                 Ok(RetryWith::SameId)
             }
             Next::Renew => Ok(RetryWith::NewSession),
-            Next::GiveUp(error) => Err(error),
+            Next::GiveUp(error) => match (error, no_space) {
+                (Error::Failed(_), Some(refusal)) => {
+                    let timeout = (remaining / 2).min(EXPLANATION_TIMEOUT);
+                    let limits = Box::pin(self.space_limits(call.endpoint, timeout)).await;
+                    Err(Failure::NoSpace(SpaceLimit::explain(&refusal, &limits)).into())
+                }
+                (error, _) => Err(error),
+            },
         }
+    }
+
+    /// Returns the space limits that an endpoint knows, or none if it does not report them.
+    pub(super) async fn space_limits(&self, endpoint: usize, timeout: Duration) -> Vec<SpaceLimit> {
+        // An old release would close the connection at a call that it does not know.
+        let status = |store: Store, context| async move { store.status(context).await };
+        let status = self.send_to(endpoint, timeout, status).await;
+        if !status.is_ok_and(|status| status.reads_format >= COMMAND_FORMAT_5) {
+            return Vec::new();
+        }
+        let send = |store: Store, context| async move { store.conditions(context).await };
+        self.send_to(endpoint, timeout, send).await.map(|it| it.space_limits).unwrap_or_default()
     }
 }

@@ -198,7 +198,7 @@ pub struct StorageConfig {
     /// The maximum size of the state's memory map.
     pub state_map_bytes: u64,
     /// The size of the state at which writes are refused (`NoSpace`). The lowest value among the
-    /// members applies. It is also limited by a third of the map, and by the state's share of the
+    /// voters applies. It is also limited by a third of the map, and by the state's share of the
     /// disk.
     pub quota_bytes: u64,
     /// The size of the cache of recent log entries.

@@ -33,6 +33,8 @@ pub(crate) enum Fault {
     ElectionIgnoresDisk,
     /// A member without a leader rejects peers that it does not know.
     StaleMemberRefuses,
+    /// The space limit of a voter counts only while it responds.
+    AbsentDiskIgnored,
     /// A partitioned member keeps its watches open.
     SilentWatch,
     /// A joining node becomes a learner without a snapshot.
@@ -41,7 +43,7 @@ pub(crate) enum Fault {
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::StaleReadIndex,
         Self::DroppedJournalTail,
         Self::NoChecksum,
@@ -53,6 +55,7 @@ impl Fault {
         Self::SlowFollowerHoldsLog,
         Self::ElectionIgnoresDisk,
         Self::StaleMemberRefuses,
+        Self::AbsentDiskIgnored,
         Self::SilentWatch,
         Self::UnseededLearner,
     ];
@@ -70,6 +73,7 @@ impl Fault {
             Self::SlowFollowerHoldsLog => "slow-follower-holds-log",
             Self::ElectionIgnoresDisk => "election-ignores-disk",
             Self::StaleMemberRefuses => "stale-member-refuses",
+            Self::AbsentDiskIgnored => "absent-disk-ignored",
             Self::SilentWatch => "silent-watch",
             Self::UnseededLearner => "unseeded-learner",
         }

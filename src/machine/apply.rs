@@ -155,6 +155,7 @@ fn execute<V: StateView>(
             Ok(store_records::set_auth_enabled(&view.access(), *is_enabled, rules))
         }
         LogOperation::Etcd(change) => Ok(super::etcd_records::apply(&view.node_registry(), change)),
+        LogOperation::ReportSpace(report) => Ok(Ok(store_records::report_space(view, *report))),
         LogOperation::ReplaceStoreId(id) => Ok(Ok(store_records::replace_id(view, *id))),
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
         LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
@@ -178,6 +179,7 @@ fn changes_data(command: &LogCommand) -> bool {
             true
         }
         LogOperation::InitializeStore(_)
+        | LogOperation::ReportSpace(_)
         | LogOperation::ReplaceStoreId(_)
         | LogOperation::Etcd(_) => false,
     }

@@ -110,6 +110,7 @@ pub fn node_registry_after_membership(
     next.incarnations.retain(|node, _| is_known(node));
     next.formats.retain(|node, _| is_known(node));
     next.claims.retain(|node, _| is_known(node));
+    next.space.retain(|node, _| is_known(node));
     next.etcd_urls.retain(|node, _| is_known(node));
     next.etcd.urls.retain(|node, _| is_known(node));
     next.etcd.member_ids.retain(|node, _| is_known(node));

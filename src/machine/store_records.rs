@@ -9,9 +9,10 @@ use super::{Change, RequestRules, StateView, access};
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::import::Mark;
 use crate::types::legacy::{operations, roles};
+use crate::types::space::SpaceReport;
 use crate::types::{
-    AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, OperationError,
-    OperationResponse, StoreId, StoreRegistry,
+    AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, NodeId,
+    OperationError, OperationResponse, StoreId, StoreRegistry,
 };
 
 /// Gives the store an ID unless it has one, and replaces the reserved roles.
@@ -35,6 +36,17 @@ pub(super) fn replace_id(view: &impl StateView, id: StoreId) -> (OperationRespon
         OperationResponse::Cluster(ClusterOperationResponse::Done),
         vec![Change::SetNodeRegistry(Arc::new(next))],
     )
+}
+
+/// Records a member's space. The record is dropped when the member leaves.
+pub(super) fn report_space(
+    view: &impl StateView,
+    (node, report): (NodeId, SpaceReport),
+) -> (OperationResponse, Vec<Change>) {
+    let mut next = StoreRegistry::clone(&view.node_registry());
+    let differs = next.space.insert(node, report) != Some(report);
+    let changes = Vec::from_iter(differs.then(|| Change::SetNodeRegistry(Arc::new(next))));
+    (OperationResponse::Cluster(ClusterOperationResponse::Done), changes)
 }
 
 /// Returns the change that stores the progress of an import.

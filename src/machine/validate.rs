@@ -53,6 +53,7 @@ impl RequestRules {
             LogOperation::ScannedTxn(txn) => self.validate_txn(&txn.0),
             LogOperation::SetAuthEnabled(_)
             | LogOperation::InitializeStore(_)
+            | LogOperation::ReportSpace(_)
             | LogOperation::ReplaceStoreId(_) => Ok(()),
         }
     }

@@ -100,12 +100,6 @@ pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
             &config.data_dir.join(STATE),
         ),
         log_bytes_max: config.raft.log_bytes_max,
-        // There are three audit logs, each with a current and a previous file.
-        audit_bytes_max: config
-            .audit
-            .file
-            .as_ref()
-            .map_or(config.audit.file_bytes_max.saturating_mul(6), |_| 0),
         quota_bytes: config.storage.quota_bytes,
         unflushed_bytes_max: to_usize(config.storage.memory_table_bytes_max),
         scrub_bytes_per_second: config.storage.scrub_bytes_per_second,

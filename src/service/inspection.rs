@@ -64,6 +64,7 @@ impl Session {
         Ok(Conditions {
             is_read_only: registry.etcd.is_read_only,
             archive: self.backend.health.archive(),
+            space_limits: self.backend.raft.space_limits(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),
         })
     }

@@ -1,26 +1,32 @@
 //! The disk budget: pure functions that divide a disk among the files of a node.
 //!
 //! ```text
-//! | other files | margin | audit | log | copied pages | state | state | state |
-//!                                                     |-limit-|
+//! | other files | audit | reserve | margin | log | state | state | state |
+//!                                                |-limit-|
 //! ```
 //!
-//! 1. A member's limit is the lesser of its quota and the size at which the state fits three times
-//!    (`divide`). A snapshot install takes the old state, the file and the new state. A
-//!    defragmentation takes one copy, and so do the tombstones of a delete of everything.
-//! 2. The leader refuses writes that add data once its state reaches its own limit or that of the
-//!    strictest other member.
+//! 1. A member's limit is the least of its quota, a third of its map, and the size at which the
+//!    state fits three times into what is free or already its own (`divide`). A snapshot install
+//!    takes the old state, the file and the new state. A defragmentation takes one copy. A delete
+//!    of everything takes the tombstones, and the pages that LMDB copies.
+//! 2. The leader refuses writes that add data once its state reaches the limit of the cluster,
+//!    which follows from what the members have reported (`cluster_limit`).
 //! 3. History is compacted before that point, but only if it is large enough for this to help
 //!    (`history_to_keep`).
+//! 4. A follower stops replaying the log while a snapshot still fits (`Budget::replay_max`).
 //!
 //! Database files never shrink, so a free page can be reused only by the database that holds it.
 
-use crate::types::{NodeId, SpaceUse};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::types::NodeId;
+use crate::types::space::{SpaceCause, SpaceLimit, SpaceReport, SpaceReports};
 
 /// How many times the state must fit.
 const COPIES: u64 = 3;
-/// The most that is set aside for the pages that LMDB copies in a transaction.
-const COPIED_PAGES_BYTES_MAX: u64 = 256 << 20;
+/// The log gets this share of the usable space.
+const LOG_PARTS: u64 = 24;
 /// Less than this share of the limit is not worth a compaction or an early flush.
 pub(crate) const NEGLIGIBLE_PARTS: u64 = 256;
 
@@ -45,8 +51,6 @@ pub(crate) struct Usage {
     pub(crate) fixed_files: u64,
     /// The audit files.
     pub(crate) audit_files: u64,
-    /// The configured limit of the audit files.
-    pub(crate) audit_max: u64,
     /// The configured limit of the log.
     pub(crate) log_max: u64,
     /// The configured limit of the state.
@@ -60,65 +64,87 @@ pub(crate) struct Usage {
 pub struct Budget {
     /// The limit of the state if this member had the disk to itself.
     pub capacity: u64,
+    /// What sets the capacity.
+    pub cause: SpaceCause,
     /// The limit of the state, given the other files on the disk.
     pub limit: u64,
     /// From this size on, the log is purged even if a follower still needs the entries.
     pub log_max: u64,
-
+    /// The size of the state at which a follower stops replaying writes. It is half of the state's
+    /// share, so a snapshot within the limit still fits, and leaves the follower below this size.
+    pub replay_max: u64,
     /// How much the state can grow by deletes, which the limit does not stop.
     pub growable: u64,
     /// How much may still be written before the member stops accepting entries.
     pub writable: u64,
 }
 
-/// Divides the disk.
-pub(crate) fn divide(usage: &Usage) -> Budget {
-    let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
-    let (margin, reserve) = (margin(total), reserve_file(total));
-    let audit = |written: u64| usage.audit_max.saturating_sub(written).min(total / 8);
-    // Returns the log's limit and the state's share. The log's share includes the entries that are
-    // waiting to be purged.
-    let split = |usable: u64, log_file: u64| {
-        let log_max =
-            usage.log_max.min((usable.saturating_sub(usage.log_overhead) / 8).max(margin / 4));
-        (log_max, usable.saturating_sub(log_file.max(log_max + log_max / 2 + usage.log_overhead)))
-    };
-    let limit_of = |share: u64| (share - COPIED_PAGES_BYTES_MAX.min(share / 4)) / COPIES;
-    let (_, whole_share) = split(total.saturating_sub(fixed_files + margin + audit(0)), 0);
-    let capacity = usage.quota.min(usage.map / COPIES).min(limit_of(whole_share));
-    let available = free.saturating_add(state_files + log_file);
-    let (log_max, share) =
-        split(available.saturating_sub(margin + audit(usage.audit_files)), log_file);
-    let free_pages = usage.state_file.saturating_sub(state_used);
-    let growable = free.saturating_add(free_pages).saturating_sub(reserve / 4 * 3);
-    Budget {
-        capacity,
-        // The log cannot use the free pages of the state.
-        limit: if free < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
-        log_max,
-
-        growable: growable.min(usage.map.saturating_sub(state_used)),
-        writable: free.saturating_sub(reserve / 2),
+impl Budget {
+    /// Returns the part that concerns the other members.
+    pub(crate) fn report(&self) -> SpaceReport {
+        let Self { capacity: capacity_bytes, cause, limit: limit_bytes, .. } = *self;
+        SpaceReport { capacity_bytes, cause, limit_bytes, paused_at: None }
     }
 }
 
-/// What another member reports to the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Peer {
-    pub(crate) node_id: NodeId,
-    pub(crate) is_voter: bool,
-    pub(crate) space: SpaceUse,
+/// Divides the disk.
+pub(crate) fn divide(usage: &Usage) -> Budget {
+    let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
+    let margin = margin(total);
+    let fixed = margin + margin.max(fixed_files) + usage.log_overhead;
+    // Returns the log's limit and the state's share. The log's share includes the entries that are
+    // waiting to be purged.
+    let split = |available: u64, entries: u64| {
+        let usable = available.saturating_sub(fixed);
+        let log_max = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
+        (log_max, usable.saturating_sub(entries.max(log_max + log_max / 2)))
+    };
+    let (_, whole_share) = split(total.saturating_sub(usage.audit_files), 0);
+    let (capacity, cause) = (usage.quota, SpaceCause::Quota)
+        .min((usage.map / COPIES, SpaceCause::Map))
+        .min((whole_share / COPIES, SpaceCause::Disk));
+    let available = free.saturating_add(state_files + log_file + fixed_files);
+    let (log_max, share) = split(available, log_file.saturating_sub(usage.log_overhead));
+    let free_pages = usage.state_file.saturating_sub(state_used);
+    let growable = free.saturating_add(free_pages).saturating_sub(margin / 4 * 3);
+    Budget {
+        capacity,
+        cause,
+        // The log cannot use the free pages of the state.
+        limit: if free < margin { 0 } else { capacity.min(share / COPIES) },
+        log_max,
+        replay_max: share.min(usage.map) / 2,
+        growable: growable.min(usage.map.saturating_sub(state_used)),
+        writable: free.saturating_sub(margin / 2),
+    }
 }
 
-/// Returns the peer with the lowest limit that binds the cluster. That is the limit of a member at
-/// its capacity, or of a voter that the leader needs for a majority of `voters`. A minority whose
-/// disks are filled by other files falls behind instead.
-pub(crate) fn strictest(peers: &[Peer], voters: usize) -> Option<Peer> {
-    let mut voting: Vec<_> = peers.iter().filter(|peer| peer.is_voter).collect();
-    voting.sort_by_key(|peer| std::cmp::Reverse(peer.space.limit_bytes));
-    let needed = voting.into_iter().take(voters / 2);
-    let full = peers.iter().filter(|peer| peer.space.is_full);
-    needed.chain(full).min_by_key(|peer| peer.space.limit_bytes).copied()
+/// Returns the limit of the cluster: the least capacity of its voters, present or not.
+///
+/// Other files on a disk count only if every majority includes such a disk. A minority falls behind
+/// instead. `followers` are the members that respond to the leader.
+pub(crate) fn cluster_limit(
+    reports: &SpaceReports,
+    voters: &BTreeSet<NodeId>,
+    followers: &BTreeSet<NodeId>,
+) -> Option<SpaceLimit> {
+    let voting = || reports.iter().filter(|(node, _)| voters.contains(node));
+    let present = voting().filter(|(node, _)| followers.contains(node));
+    let mut needed = Vec::from_iter(present.map(|(node, report)| report.limit(*node)));
+    needed.sort_by_key(|limit| Reverse(limit.bytes));
+    needed.truncate(voters.len() / 2);
+    voting().map(|(node, report)| report.capacity(*node)).chain(needed).min()
+}
+
+/// Returns whether a snapshot of a state of `stored` bytes fits a follower with this limit that has
+/// stopped replaying. A full store is slightly above its limit.
+pub(crate) fn snapshot_fits(stored: u64, limit: u64) -> bool {
+    stored <= limit.saturating_add(limit / 8)
+}
+
+/// Returns an estimate of how much `bytes` of log entries add to the state.
+pub(crate) fn entries_growth(bytes: u64) -> u64 {
+    COPIES * bytes
 }
 
 /// Returns how many bytes of history to keep, or `None` to keep all of it. `history` is the part of
@@ -169,14 +195,9 @@ pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
     free >= bytes.saturating_add(copy_bytes.min(margin(total)))
 }
 
-/// Returns the space that is kept free on a disk of `total` bytes.
+/// Returns the space that is kept free on a disk of `total` bytes. The reserve file has the same
+/// size.
 pub(crate) fn margin(total: u64) -> u64 {
-    (256 << 20).min(total / 16)
-}
-
-/// Returns the size of the reserve file, which is released when another program has filled the
-/// disk.
-pub(crate) fn reserve_file(total: u64) -> u64 {
     (32 << 20).min(total / 32)
 }
 
@@ -192,10 +213,10 @@ mod tests {
 
     /// A new node with the default settings.
     fn empty(total: u64) -> Usage {
-        let fixed_files = 16 * MIB + reserve_file(total);
-        let (audit_max, quota, log_max, map) = (384 * MIB, 8 * GIB, 2 * GIB, 32 * GIB);
+        let (fixed_files, log_overhead) = (margin(total), (16 * MIB).min(total / 32));
+        let (quota, log_max, map) = (8 * GIB, 2 * GIB, 32 * GIB);
         let free = total - fixed_files;
-        Usage { total, free, fixed_files, audit_max, quota, log_max, map, ..Usage::default() }
+        Usage { total, free, fixed_files, log_overhead, quota, log_max, map, ..Usage::default() }
     }
 
     fn holding(usage: Usage, state: u64) -> Usage {
@@ -205,8 +226,19 @@ mod tests {
 
     #[test]
     fn the_limits_are_those_in_the_manual() {
-        let limits = [128 * MIB, GIB, 8 * GIB, 28 * GIB].map(|it| divide(&empty(it)).limit / MIB);
-        assert_eq!(limits, [17, 159, 1_947, 8_192]);
+        let limits = [128 * MIB, GIB, 8 * GIB, 26 * GIB].map(|it| divide(&empty(it)).limit / MIB);
+        assert_eq!(limits, [36, 295, 2_535, 8_192]);
+    }
+
+    #[test]
+    fn the_limit_follows_the_free_space_on_a_disk_of_any_size() {
+        for total in [GIB, 20 * GIB, 100_000 * GIB] {
+            let usage = Usage { free: 200 * MIB, fixed_files: 0, ..empty(total) };
+            assert_eq!(divide(&usage).limit / MIB, 36);
+        }
+        // What ext4 leaves of 1 GiB, with its blocks for root.
+        let ext4 = Usage { free: 906 * MIB, fixed_files: 0, ..empty(973 * MIB) };
+        assert!(divide(&ext4).limit >= 250 * MIB);
     }
 
     #[test]
@@ -218,18 +250,22 @@ mod tests {
 
     #[test]
     fn a_minority_binds_the_cluster_only_at_its_capacity() {
-        let peer = |node_id, limit_bytes, is_voter, is_full| Peer {
-            node_id,
-            is_voter,
-            space: SpaceUse { used_bytes: 5, limit_bytes, is_full },
+        let report = |capacity_bytes, limit_bytes| SpaceReport {
+            capacity_bytes,
+            limit_bytes,
+            ..SpaceReport::default()
         };
-        let (large, short) = (peer(2, 90, true, false), peer(3, 0, true, false));
-        let (full, learner) = (peer(4, 5, false, true), peer(5, 0, false, false));
-        assert_eq!(strictest(&[short, large, learner], 3), Some(large));
-        assert_eq!(strictest(&[short], 3), Some(short), "the other voter is down");
-        assert_eq!(strictest(&[short, large], 5), Some(short));
-        assert_eq!(strictest(&[large, full], 2), Some(full));
-        assert_eq!(strictest(&[learner], 1), None);
+        let reports =
+            [(1, report(99, 99)), (2, report(90, 90)), (3, report(95, 0)), (4, report(5, 5))];
+        let limit = |voters: &[NodeId], followers: &[NodeId]| {
+            let [voters, followers] = [voters, followers].map(|it| it.iter().copied().collect());
+            cluster_limit(&reports.into(), &voters, &followers).map(|it| (it.node_id, it.bytes))
+        };
+        assert_eq!(limit(&[1, 2, 3], &[2, 3, 4]), Some((2, 90)));
+        assert_eq!(limit(&[1, 2, 3], &[3]), Some((3, 0)), "the other voter is down");
+        assert_eq!(limit(&[1, 2, 3, 5, 6], &[2, 3]), Some((3, 0)));
+        assert_eq!(limit(&[1, 2, 4], &[2]), Some((4, 5)), "an absent voter counts");
+        assert_eq!(limit(&[5], &[4]), None);
     }
 
     proptest! {
@@ -251,6 +287,8 @@ mod tests {
             prop_assert!(budget.limit == limit && limit <= budget.capacity, "{budget:?}");
             let free = full.free - budget.log_max.saturating_sub(log_file);
             prop_assert!(fits(2 * limit, limit, free, total), "a snapshot and its state");
+            let (paused, largest) = (free + limit - budget.replay_max, limit + limit / 8);
+            prop_assert!(fits(largest, largest, paused, total) && largest < budget.replay_max);
             prop_assert!(budget.growable >= delete_growth_max(limit), "{budget:?}");
             // The node's own copies must not make it reject writes or compact history.
             let copying = Usage { free: full.free - 2 * limit, state_files: 3 * limit, ..full };

@@ -5,14 +5,14 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use super::budget::{margin, reserve_file};
+use super::budget::margin;
 use super::environment::{allocate_after, disk_space};
 use super::names::RESERVE;
 
 /// Removes the file from a data directory when the disk is full. Blocks.
 pub fn release_if_full(data_dir: &Path) {
-    let is_full = disk_space(data_dir)
-        .is_ok_and(|disk| disk.free_bytes < reserve_file(disk.total_bytes) / 8 * 3);
+    let is_full =
+        disk_space(data_dir).is_ok_and(|disk| disk.free_bytes < margin(disk.total_bytes) / 8 * 3);
     if is_full && fs::remove_file(data_dir.join(RESERVE)).is_ok() {
         tracing::warn!("the disk is full; released the reserved space");
     }
@@ -26,10 +26,9 @@ pub(super) fn ensure_reserved(data_dir: &Path) {
         return;
     }
     let Ok(disk) = disk_space(data_dir) else { return };
-    if disk.free_bytes > 2 * margin(disk.total_bytes) {
+    if disk.free_bytes > 4 * margin(disk.total_bytes) {
         let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
-        if let Err(error) =
-            file.and_then(|file| allocate_after(&file, 0, reserve_file(disk.total_bytes)))
+        if let Err(error) = file.and_then(|file| allocate_after(&file, 0, margin(disk.total_bytes)))
         {
             tracing::debug!(%error, "no space is reserved");
         }

@@ -1,9 +1,10 @@
 //! Conditions of the store that are reported to operators.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::NodeId;
 use super::archive::ArchiveStatus;
+use super::space::SpaceLimit;
 
 /// Why a read-only cluster refuses a write.
 pub const READ_ONLY: &str =
@@ -18,4 +19,23 @@ pub struct Conditions {
     pub awaited: Vec<NodeId>,
     /// `None` if this member has no archive configured.
     pub archive: Option<ArchiveStatus>,
+    /// The space limits of this member and of the voters.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub space_limits: Vec<SpaceLimit>,
+}
+
+/// The response of release 0.4 ends before this field.
+fn empty_if_absent<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SpaceLimit>, D::Error> {
+    Ok(Vec::deserialize(from).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_without_space_limits_is_decoded() {
+        let expected = Conditions { is_read_only: true, ..Conditions::default() };
+        assert_eq!(postcard::from_bytes(&[1, 0, 0]), Ok(expected));
+    }
 }

@@ -323,13 +323,13 @@ pub enum RequestError {
     },
     /// Not applied: a member has no space left. Deletes, compaction and reads still work.
     #[error(
-        "no space: node {node_id} uses {used_bytes} of {limit_bytes} bytes; delete keys and compact, or \
-         raise storage.quota_bytes; if other files fill its disk, remove them; see 'chainfire alarm list'"
+        "no space: the store uses {used_bytes} bytes, and node {node_id} allows {limit_bytes}; delete \
+         keys, compact and defragment, or see 'chainfire alarm list' for what limits that node"
     )]
     NoSpace {
-        /// The fullest member that the leader knows of.
+        /// The member whose limit is reached.
         node_id: u64,
-        /// The size of its state, in bytes.
+        /// The size of the leader's state, in bytes.
         used_bytes: u64,
         /// The limit on the size of its state, in bytes.
         limit_bytes: u64,

@@ -13,11 +13,14 @@ use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer as _, VariantAcces
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::{CommandDecodeError, decode_versioned, encode_versioned};
-use super::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4};
+use super::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_5};
 use super::etcd_records::EtcdChange;
 use super::import::Step;
 use super::scanned::Scanned;
-use super::{Command, Operation, Principal, RequestName, StoreId, TxnRequest};
+use super::space::SpaceReport;
+use super::{
+    Command, NodeId, Operation, Principal, RequestName, StoreId, TxnOperation, TxnRequest,
+};
 
 const NAME: &str = "LogOperation";
 const IMPORT: u32 = 12;
@@ -26,6 +29,7 @@ const INITIALIZE_STORE: u32 = 14;
 const SCANNED_TXN: u32 = 15;
 const ETCD: u32 = 16;
 const REPLACE_STORE_ID: u32 = 17;
+const REPORT_SPACE: u32 = 18;
 
 /// The operation of a command in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +50,8 @@ pub enum LogOperation {
     Etcd(EtcdChange),
     /// Give the store a new ID, because another history has continued under its present one.
     ReplaceStoreId(StoreId),
+    /// Record how much space a member has.
+    ReportSpace((NodeId, SpaceReport)),
 }
 
 /// A command as the log stores it: its [format](super::command_format) in one byte, then this in
@@ -74,6 +80,7 @@ impl LogOperation {
             | Self::ReplaceStoreId(_)
             | Self::Etcd(_)
             | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
+            Self::ReportSpace(_) => COMMAND_FORMAT_5,
         }
     }
 
@@ -82,6 +89,7 @@ impl LogOperation {
         match self {
             Self::Base(operation) => Some(operation),
             Self::Import(_)
+            | Self::ReportSpace(_)
             | Self::SetAuthEnabled(_)
             | Self::InitializeStore(_)
             | Self::ReplaceStoreId(_)
@@ -90,10 +98,29 @@ impl LogOperation {
         }
     }
 
+    /// Returns whether it can permanently grow the state.
+    pub fn adds_data(&self) -> bool {
+        match self {
+            Self::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,
+            Self::Base(Operation::Txn(request)) => has_put(request),
+            Self::ScannedTxn(txn) => has_put(&txn.0),
+            Self::Import(step) => *step != Step::Abandon,
+            _ => false,
+        }
+    }
+
     /// Returns whether applying it may visit many keys.
     pub fn may_take_long(&self) -> bool {
         matches!(self, Self::ScannedTxn(_)) || self.base().is_some_and(Operation::may_take_long)
     }
+}
+
+fn has_put(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|operation| match operation {
+        TxnOperation::Put(_) => true,
+        TxnOperation::Range(_) | TxnOperation::DeleteRange(_) => false,
+        TxnOperation::Txn(nested) => has_put(nested),
+    })
 }
 
 impl LogCommand {
@@ -140,6 +167,9 @@ impl Serialize for LogOperation {
             Self::ReplaceStoreId(id) => {
                 to.serialize_newtype_variant(NAME, REPLACE_STORE_ID, "ReplaceStoreId", id)
             }
+            Self::ReportSpace(report) => {
+                to.serialize_newtype_variant(NAME, REPORT_SPACE, "ReportSpace", report)
+            }
             Self::Etcd(change) => to.serialize_newtype_variant(NAME, ETCD, "Etcd", change),
             Self::ScannedTxn(txn) => {
                 to.serialize_newtype_variant(NAME, SCANNED_TXN, "ScannedTxn", txn)
@@ -171,6 +201,7 @@ impl<'de> Visitor<'de> for ByNumber {
             SET_AUTH_ENABLED => body.newtype_variant().map(LogOperation::SetAuthEnabled),
             INITIALIZE_STORE => body.newtype_variant().map(LogOperation::InitializeStore),
             REPLACE_STORE_ID => body.newtype_variant().map(LogOperation::ReplaceStoreId),
+            REPORT_SPACE => body.newtype_variant().map(LogOperation::ReportSpace),
             ETCD => body.newtype_variant().map(LogOperation::Etcd),
             SCANNED_TXN => body.newtype_variant().map(LogOperation::ScannedTxn),
             _ => Operation::deserialize(EnumAccessDeserializer::new(Numbered { number, body }))

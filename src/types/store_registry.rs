@@ -3,6 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use super::etcd_records::EtcdRecords;
+use super::space::SpaceReports;
 use super::{NodeRegistry, StoreId};
 
 /// What the state records about the cluster. New fields go here: [`NodeRegistry`] is a released
@@ -16,6 +17,8 @@ pub struct StoreRegistry {
     pub store_id: Option<StoreId>,
     /// What only etcd's API uses.
     pub etcd: EtcdRecords,
+    /// The space of each member. Empty until the cluster writes command format 5.
+    pub space: SpaceReports,
 }
 
 impl StoreRegistry {

@@ -1,6 +1,7 @@
 //! Quotas and disk space limits.
 
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,9 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::cluster::harness::{Cluster, FailpointHolds, Node, root_credentials};
+use crate::cluster::harness::{
+    Cluster, FailpointHolds, Node, chainfire, put_concurrently, root_credentials,
+};
 use crate::cluster::join::{metric, put_all};
 
 const MIB: u64 = 1 << 20;
@@ -27,6 +30,34 @@ fn start(config: &str) -> Cluster {
 fn set_disk(node: &mut Node, bytes: u64) {
     let disk = format!("{bytes}:{}", node.data_dir.display());
     node.set_environment(chainfire::failpoint::SMALL_DISK_VARIABLE, &disk);
+}
+
+/// Lets another file take a disk of `bytes`, except for `free_bytes`.
+fn fill_disk(node: &Node, bytes: u64, free_bytes: u64) {
+    let filler = vec![1; (bytes - occupied(&node.data_dir) - free_bytes) as usize];
+    fs::write(node.data_dir.join("filler"), filler).expect("written");
+}
+
+/// Puts values of 64 KiB until one is refused, and returns the error's text.
+async fn fill_store(client: &Client) -> String {
+    for number in 0..400 {
+        match client.put(format!("fill/{number}"), vec![7; 64 << 10]).await {
+            Ok(_) => {}
+            Err(Error::Failed(Failure::NoSpace(text))) => return text,
+            Err(error) => panic!("{error}"),
+        }
+    }
+    panic!("no write was refused");
+}
+
+/// Waits until the first `members` show a limit in this range.
+async fn wait_for_limit(cluster: &Cluster, members: usize, bytes: Range<u64>) {
+    for index in 0..members {
+        eventually("the member knows the limit", async || {
+            cluster.status_of(index).await.filter(|it| bytes.contains(&it.space.limit_bytes))
+        })
+        .await;
+    }
 }
 
 fn occupied(path: &Path) -> u64 {
@@ -132,7 +163,7 @@ async fn history_stays_while_current_values_nearly_fill_the_quota() {
 async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_delete() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.set_config("[raft]\nlog_bytes_max = 2097152\n"));
-    set_disk(&mut cluster.nodes[2], 25 * MIB);
+    set_disk(&mut cluster.nodes[2], 128 * MIB);
     cluster.start_all();
     cluster.wait_converged().await;
     cluster.nodes[2].kill();
@@ -143,6 +174,7 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
         (metric(&cluster.nodes[leader], "chainfire_raft_purged_log_index") > 50.0).then_some(())
     })
     .await;
+    fill_disk(&cluster.nodes[2], 128 * MIB, 16 * MIB);
     cluster.nodes[2].start();
     cluster.nodes[2].wait_logged("the snapshot does not fit").await;
     assert_eq!(metric(&cluster.nodes[2], "chainfire_snapshot_received_bytes_total"), 0.0);
@@ -153,6 +185,140 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
     );
     client.delete_range(KeyRange::all()).await.expect("deleted");
     cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_removed() {
+    let mut cluster = Cluster::new(3);
+    set_disk(&mut cluster.nodes[2], 24 * MIB);
+    cluster.start_all();
+    wait_for_limit(&cluster, 3, MIB..8 * MIB).await;
+    // The limit outlasts the member's absence and a restart of the others.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    cluster.nodes[..2].iter().for_each(Node::wait_ready);
+    let client = patient_client(&cluster);
+    let refusal = fill_store(&client).await;
+    assert!(refusal.contains("the disk of node 3") && !refusal.contains("quota"), "{refusal}");
+    cluster.nodes[2].start();
+    cluster.wait_converged().await;
+
+    cluster.nodes[2].kill();
+    set_disk(&mut cluster.nodes[2], 48 * MIB);
+    cluster.nodes[2].start();
+    wait_for_limit(&cluster, 3, 8 * MIB..16 * MIB).await;
+    client.put("grown", "1").await.expect("the disk has grown");
+
+    cluster.nodes[2].kill();
+    eventually("the member is removed", async || {
+        let removed = chainfire(&["--endpoints", &cluster.endpoints(), "member", "remove", "n3"]);
+        removed.status.success().then_some(())
+    })
+    .await;
+    wait_for_limit(&cluster, 2, 16 * MIB..u64::MAX).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+async fn a_member_stops_replaying_before_its_disk_is_full_and_catches_up_once_the_data_fit() {
+    let mut cluster = Cluster::new(3);
+    set_disk(&mut cluster.nodes[2], 128 * MIB);
+    cluster.start_all();
+    cluster.wait_converged().await;
+    cluster.nodes[2].kill();
+    let client = patient_client(&cluster);
+    put_all(&client, 80, 256 << 10).await;
+    set_disk(&mut cluster.nodes[2], 32 * MIB);
+    cluster.nodes[2].start();
+    cluster.nodes[2].wait_logged("no space to replay the log").await;
+    assert!(occupied(&cluster.nodes[2].data_dir) < 28 * MIB, "the remaining keys would not fit");
+    wait_for_limit(&cluster, 2, MIB..11 * MIB).await;
+    cluster.nodes[2].kill();
+    cluster.nodes[2].start();
+    client.delete_range(KeyRange::from("key/0016")).await.expect("deleted");
+    cluster.wait_converged().await;
+    cluster.nodes[2].wait_logged("installed a snapshot").await;
+    eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+    assert_eq!(cluster.client_of(2).prefix("key/").count_only().await.expect("read").count, 16);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+async fn other_files_stop_writes_only_on_the_disks_of_a_majority() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(|node| set_disk(node, 24 * MIB));
+    cluster.start_all();
+    let (client, leader) = (patient_client(&cluster), cluster.leader().await);
+    let followers = [1, 2].map(|offset| (leader + offset) % 3);
+    let wait_short = async |index| {
+        let status = async || cluster.status_of(index).await.filter(|it| it.space.is_short());
+        eventually("it is short of space", status).await;
+    };
+    fill_disk(&cluster.nodes[followers[0]], 24 * MIB, 0);
+    wait_short(followers[0]).await;
+    put_all(&client, 8, 1_024).await;
+    fill_disk(&cluster.nodes[followers[1]], 24 * MIB, 0);
+    wait_short(leader).await;
+    let refusal = fill_store(&client).await;
+    assert!(refusal.contains("the disk of node"), "{refusal}");
+    for index in followers {
+        fs::remove_file(cluster.nodes[index].data_dir.join("filler")).expect("removed");
+    }
+    eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+    cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_report_a_full_store_and_its_cause() {
+    let causes =
+        [("quota_bytes = 2097152", "the quota"), ("state_map_bytes = 8388608", "the memory map")];
+    for (setting, cause) in causes {
+        let cluster = start(&format!("[storage]\n{setting}\n"));
+        let (endpoints, value) = (cluster.endpoints(), "dnZ2".repeat(4_096));
+        let lines =
+            (0..600).map(|key| format!("{{\"key\":\"a2V5{key:04}\",\"value\":\"{value}\"}}\n"));
+        let file = cluster.directory().join("pairs");
+        fs::write(&file, String::from_iter(lines)).expect("written");
+        let run = |arguments: &[&str]| {
+            let output =
+                chainfire(&[&["--endpoints", &endpoints, "--timeout", "60s"], arguments].concat());
+            let text = String::from_utf8([output.stdout, output.stderr].concat());
+            (output.status.code(), text.expect("valid UTF-8"))
+        };
+        let (code, text) = run(&["import", file.to_str().expect("valid UTF-8")]);
+        assert!(code == Some(1) && text.contains(cause), "{text}");
+        let (_, text) = run(&["alarm", "list"]);
+        assert!(text.contains(cause), "{text}");
+        let (code, text) = run(&["del", "--prefix", "key"]);
+        assert!(
+            code == Some(0) && text.contains("a backup") && !text.contains("rollback"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_every_second_key_and_defragmenting_frees_about_half() {
+    let cluster = Cluster::start(3);
+    let (client, key) = (patient_client(&cluster), |number| format!("k/{number:04}"));
+    put_concurrently(&client, (0..2_048).map(|number| (key(number), vec![7; 900]))).await;
+    let defragment = async |index| {
+        cluster.wait_converged().await;
+        cluster.client_of(index).cluster().defragment().await.expect("defragmented")
+    };
+    let mut revision = 0;
+    for first in (0..2_048).step_by(128) {
+        let deletes = (first..first + 128).step_by(2).map(|number| Step::delete(key(number)));
+        revision = client.txn(Txn::new().then(deletes)).await.expect("deleted").revision;
+    }
+    client.compact(revision).await.expect("compacted");
+    for index in 0..3 {
+        // Four values share a page, so all of them took more than 2 MiB.
+        let done = defragment(index).await;
+        assert!((MIB..MIB * 4 / 3).contains(&done.after_bytes), "{done:?}");
+    }
+    assert_eq!(client.prefix("k/").count_only().await.expect("read").count, 1_024);
 }
 
 #[tokio::test(flavor = "multi_thread")]

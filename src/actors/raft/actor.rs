@@ -71,6 +71,7 @@ impl ChildActor for RaftActor {
         tasks.run_loop("forwarding", writes.clone().forward_queued());
         tasks.run_loop("staged-deletes", writes.clone().drive_deletes());
         tasks.run_loop("space", writes.clone().watch_space());
+        tasks.run_loop("space-reports", writes.clone().report_space());
         tasks.run_loop("store-id", raft.clone().initialize_store());
         tasks.run_loop("read-index", reads.clone().serve_read_rounds());
         tasks.run_loop("round-trips", replication.clone().warn_of_high_latency());
@@ -81,7 +82,9 @@ impl ChildActor for RaftActor {
         tasks.run_loop("connectivity", members.clone().lead_while_connected());
         tasks.run_loop("quorum", members.clone().track_quorum());
         tasks.run_loop("early-votes", election.clone().request_votes_early());
-        tasks.run_loop("log-purge", snapshots.clone().purge_log(config));
+        let limits = writes.clone();
+        let unreplayable = move || limits.unreplayable_index();
+        tasks.run_loop("log-purge", snapshots.clone().purge_log(config, unreplayable));
         tasks.run_job("log-format", snapshots.clone().convert_log());
 
         tasks.run_loop("clock", clock.clone().keep_time());

@@ -18,6 +18,7 @@ use crate::rpc::peer::Occupant;
 use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
+use crate::types::space::SpaceLimit;
 use crate::types::{
     AccessTables, LeaseId, LogOperation, NodeId, OperationResponse, RequestError, SpaceUse,
     StoreRegistry,
@@ -234,6 +235,11 @@ impl RaftHandle {
     /// Returns this node's disk usage and limits.
     pub fn space(&self) -> SpaceUse {
         self.parts.writes.space()
+    }
+
+    /// Returns the limits that can make the leader refuse a write.
+    pub fn space_limits(&self) -> Vec<SpaceLimit> {
+        self.parts.writes.space_limits()
     }
 }
 

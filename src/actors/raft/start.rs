@@ -101,13 +101,7 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     let raft = Raft::new(
         parts.node.node_id,
         config,
-        Network::new(
-            parts.peers.clone(),
-            outbox.clone(),
-            acknowledged.clone(),
-            parts.log.clone(),
-            parts.state.clone(),
-        ),
+        Network::new(parts.peers.clone(), outbox.clone(), acknowledged.clone(), parts.log.clone()),
         parts.log.clone(),
         Machine::new(parts.state.clone(), parts.log.clone(), outbox.clone()),
     )

@@ -157,6 +157,7 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     let found = Vec::from_iter(found).join("; ");
     let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (docs/operations/run.md)";
     if statuses.iter().any(|status| status.space.is_full) {
+        let advice = "delete keys, compact and defragment, or raise the limit that 'chainfire alarm list' names";
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);
     }
     if statuses.iter().any(|status| status.space.is_short()) {

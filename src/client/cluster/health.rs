@@ -10,6 +10,7 @@ use crate::types::archive::Point;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::MemberHealth;
+use crate::types::space::SpaceLimit;
 
 impl Cluster {
     /// Returns whether the first endpoint runs with `ETCD_TRUST_NETWORK`. It must read command format 4.
@@ -26,6 +27,13 @@ impl Cluster {
         let inner = &self.client.inner;
         let send = |store: Store, context| async move { store.conditions(context).await };
         inner.send_to(0, inner.timeout, send).await
+    }
+
+    /// Returns the space limits that the endpoint with this position knows.
+    #[doc(hidden)]
+    pub async fn space_limits(&self, endpoint: usize) -> Vec<SpaceLimit> {
+        let inner = &self.client.inner;
+        inner.space_limits(endpoint, inner.timeout).await
     }
 
     /// Returns the store's point in history at a given time, if the first endpoint still has a

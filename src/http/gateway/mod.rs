@@ -242,7 +242,14 @@ impl GatewayState {
             }
         };
         remote.admit(&request.caller());
-        let result = self.dispatch(&request, &head.headers).await;
+        let limits = async {
+            let conditions = self.service.conditions(request.caller(), self.timeout).await;
+            conditions.map(|it| it.space_limits).unwrap_or_default()
+        };
+        let result = match self.dispatch(&request, &head.headers).await {
+            Err(problem) => Err(Box::pin(problem.explained(limits)).await),
+            response => response,
+        };
         if !request.is_replayed() {
             return result;
         }

@@ -6,6 +6,7 @@ use axum::response::Response;
 use serde::Serialize;
 
 use crate::auth::AuthError;
+use crate::types::space::SpaceLimit;
 use crate::types::{OperationError, RequestError, WatchEnd};
 
 /// After how many seconds a refused client may try again, when the exact time is unknown or
@@ -18,6 +19,8 @@ pub(super) struct Problem {
     code: &'static str,
     message: String,
     headers: Vec<(HeaderName, HeaderValue)>,
+    /// A refusal for lack of space, whose message does not name the cause yet.
+    no_space: Option<Box<RequestError>>,
 }
 
 #[derive(Serialize)]
@@ -29,7 +32,15 @@ struct ProblemJson<'a> {
 
 impl Problem {
     fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
-        Self { status, code, message: message.into(), headers: Vec::new() }
+        Self { status, code, message: message.into(), headers: Vec::new(), no_space: None }
+    }
+
+    /// Adds the cause to a refusal for lack of space. `limits` is awaited only for such a refusal.
+    pub(super) async fn explained(mut self, limits: impl Future<Output = Vec<SpaceLimit>>) -> Self {
+        if let Some(refusal) = self.no_space.take() {
+            self.message = SpaceLimit::explain(&refusal, &limits.await);
+        }
+        self
     }
 
     /// An invalid request. `what` says what to change.
@@ -221,9 +232,10 @@ impl From<RequestError> for Problem {
                 Self::new(StatusCode::FORBIDDEN, "AccessDenied", message)
             }
             RequestError::Refused { .. } => Self::new(StatusCode::CONFLICT, "Refused", message),
-            RequestError::NoSpace { .. } => {
-                Self::new(StatusCode::INSUFFICIENT_STORAGE, "NoSpace", message)
-            }
+            RequestError::NoSpace { .. } => Self {
+                no_space: Some(Box::new(error)),
+                ..Self::new(StatusCode::INSUFFICIENT_STORAGE, "NoSpace", message)
+            },
             RequestError::DeleteUnderWay { .. } => {
                 Self::new(StatusCode::GATEWAY_TIMEOUT, "DeleteUnderWay", message)
                     .retry_after(RETRY_AFTER_SECONDS)

@@ -10,6 +10,7 @@ use crate::etcd::database::convert::{self, ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Member, MemberDirectory};
 use crate::node::limits::state_options;
 use crate::storage::budget::{Usage, divide};
+use crate::storage::log::overhead_bytes;
 use crate::storage::{DataDir, Identity};
 use crate::types::{ClusterId, NodeId};
 
@@ -78,7 +79,7 @@ pub fn convert(
 /// Returns the store's size limit on a disk with this total and free space.
 pub fn limit_on(config: &NodeConfig, total: u64, free: u64) -> u64 {
     let options = state_options(config);
-    let (quota, map, log_max, audit_max) =
-        (options.quota_bytes, options.map_bytes, options.log_bytes_max, options.audit_bytes_max);
-    divide(&Usage { total, free, quota, map, log_max, audit_max, ..Usage::default() }).limit
+    let (quota, map, log_max) = (options.quota_bytes, options.map_bytes, options.log_bytes_max);
+    let log_overhead = overhead_bytes(&config.data_dir, total);
+    divide(&Usage { total, free, quota, map, log_max, log_overhead, ..Usage::default() }).limit
 }

@@ -11,7 +11,7 @@ use crate::config::NodeConfig;
 use crate::node::{Node, restore_new_cluster, save_from_data_dir};
 use crate::rpc::peer::ForwardedWrite;
 use crate::types::command_format::{
-    COMMAND_FORMAT_2, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
+    COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
 };
 use crate::types::{ClusterRequest, Operation, PutRequest, StoreId};
 use crate::wait::{WAIT_MAX, eventually};
@@ -171,4 +171,18 @@ async fn a_store_id_comes_with_the_upgrade_and_is_new_after_each_bootstrap_and_r
 
 fn soon() -> Instant {
     Instant::now() + WAIT_MAX
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_quota_of_a_follower_binds_the_leader_before_space_is_recorded() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let leader = start(config(directory.path(), "old", COMMAND_FORMAT_4)).await;
+    let mut small = joining(directory.path(), "small", COMMAND_FORMAT_VERSION, &leader);
+    small.storage.quota_bytes = 4 << 20;
+    let small = start(small).await;
+    let is_bound = async || leader.handles().raft.space().limit_bytes == 4 << 20;
+    eventually("the leader has the follower's limit", is_bound).await;
+    assert!(leader.handles().members.node_registry().space.is_empty());
+    small.shutdown().await;
+    leader.shutdown().await;
 }

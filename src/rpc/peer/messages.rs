@@ -307,6 +307,7 @@ impl WireSize for ForwardedWrite {
             LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
             LogOperation::SetAuthEnabled(_)
             | LogOperation::InitializeStore(_)
+            | LogOperation::ReportSpace(_)
             | LogOperation::ReplaceStoreId(_) => PART_BYTES,
         }
     }

@@ -4,7 +4,8 @@
 //! ```text
 //! key:   "roster"
 //! value: envelope 1 of `NodeRegistry`, or, once the store has an ID, envelope 2 of both;
-//!        with `EtcdRecords`, envelope 3 of the registry, the optional ID and those
+//!        with `EtcdRecords`, envelope 3 of the registry, the optional ID and those;
+//!        with space reports, envelope 4, which appends them
 //! ```
 //!
 //! It is a single record that is always rewritten in full. It seldom changes, and it is small
@@ -19,9 +20,11 @@ use crate::types::{NodeRegistry, StoreRegistry};
 const VERSION_WITHOUT_ID: u8 = 1;
 /// The version without etcd's records.
 const VERSION_WITH_ID: u8 = 2;
+/// The version without space reports, which release 0.4 reads.
+const VERSION_WITH_ETCD: u8 = 3;
 
 /// The newest version of the record.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 
 /// The record's key.
 pub(crate) const NODE_REGISTRY_KEY: &[u8] = b"roster";
@@ -29,8 +32,12 @@ pub(crate) const NODE_REGISTRY_KEY: &[u8] = b"roster";
 /// Encodes the registry in the oldest version that can hold it.
 pub(crate) fn encode_node_registry(node_registry: &StoreRegistry) -> Vec<u8> {
     match node_registry.store_id {
+        id if !node_registry.space.is_empty() => {
+            let StoreRegistry { nodes, etcd, space, .. } = node_registry;
+            envelope::seal(VERSION, &(nodes, id, etcd, space))
+        }
         id if node_registry.etcd != EtcdRecords::default() => {
-            envelope::seal(VERSION, &(&node_registry.nodes, id, &node_registry.etcd))
+            envelope::seal(VERSION_WITH_ETCD, &(&node_registry.nodes, id, &node_registry.etcd))
         }
         None => envelope::seal(VERSION_WITHOUT_ID, &node_registry.nodes),
         Some(store_id) => envelope::seal(VERSION_WITH_ID, &(&node_registry.nodes, store_id)),
@@ -43,11 +50,15 @@ pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<StoreRegistry, Layout
         VERSION_WITHOUT_ID => envelope::unseal::<NodeRegistry>(VERSION_WITHOUT_ID, bytes)?.into(),
         VERSION_WITH_ID => {
             let (nodes, store_id) = envelope::unseal(VERSION_WITH_ID, bytes)?;
-            StoreRegistry { store_id: Some(store_id), nodes, etcd: EtcdRecords::default() }
+            StoreRegistry { store_id: Some(store_id), nodes, ..StoreRegistry::default() }
+        }
+        VERSION_WITH_ETCD => {
+            let (nodes, store_id, etcd) = envelope::unseal(VERSION_WITH_ETCD, bytes)?;
+            StoreRegistry { nodes, store_id, etcd, ..StoreRegistry::default() }
         }
         _ => {
-            let (nodes, store_id, etcd) = envelope::unseal(VERSION, bytes)?;
-            StoreRegistry { nodes, store_id, etcd }
+            let (nodes, store_id, etcd, space) = envelope::unseal(VERSION, bytes)?;
+            StoreRegistry { nodes, store_id, etcd, space }
         }
     })
 }
@@ -58,6 +69,7 @@ mod tests {
 
     use super::*;
     use crate::types::etcd_records::{Alarm, MemberUrls};
+    use crate::types::space::{SpaceCause, SpaceReport};
     use crate::types::{
         Claim, JoinPhase, JoinProgress, JoinRecord, JoinRequest, JoinTarget, LogId, StoreId,
     };
@@ -132,5 +144,15 @@ mod tests {
         let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7, 1, 0, 1, 2, 9, 1];
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), appended].concat());
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (3, Ok(with_etcd)));
+    }
+
+    #[test]
+    fn the_bytes_of_space_reports_are_pinned() {
+        let (cause, paused_at) = (SpaceCause::Disk, Some(7));
+        let report = SpaceReport { capacity_bytes: 300, cause, limit_bytes: 9, paused_at };
+        let registry = StoreRegistry { space: [(2, report)].into(), ..StoreRegistry::default() };
+        let bytes = encode_node_registry(&registry);
+        assert!(bytes.ends_with(&[0, 1, 2, 0xac, 2, 3, 9, 1, 7]), "{bytes:?}");
+        assert_eq!((bytes[0], decode_node_registry(&bytes)), (4, Ok(registry)));
     }
 }

@@ -78,7 +78,7 @@ use super::StorageError;
 
 /// Returns the most space that the log in `directory` needs in addition to its entries: the journal
 /// of format 2, or the segments that are partly used or created in advance.
-pub(super) fn overhead_bytes(directory: &Path, disk_bytes: u64) -> u64 {
+pub(crate) fn overhead_bytes(directory: &Path, disk_bytes: u64) -> u64 {
     let LogOptions { segment_bytes, journal_segment_bytes, .. } = LogOptions::default();
     if directory.join(super::names::DATABASE).exists() {
         2 * journal_segment_bytes as u64

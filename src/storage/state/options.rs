@@ -15,8 +15,6 @@ pub struct StateOptions {
     pub quota_bytes: u64,
     /// The maximum size of the log. A small disk lowers the limit.
     pub log_bytes_max: u64,
-    /// The maximum size of the audit files in the data directory.
-    pub audit_bytes_max: u64,
     /// The longest time that changes stay unflushed. A flush rewrites every page that it touches,
     /// so fewer flushes write less in total.
     pub flush_interval: Duration,
@@ -43,7 +41,6 @@ impl Default for StateOptions {
             map_bytes: 64 << 30,
             quota_bytes: 8 << 30,
             log_bytes_max: 2 << 30,
-            audit_bytes_max: 0,
             flush_interval: Duration::from_secs(5),
             flush_bytes: 8 << 20,
             unflushed_bytes_max: 32 << 20,

@@ -272,16 +272,6 @@ impl StateStore {
         self.core.last_delete_step()
     }
 
-    /// Notes that a follower has no space for a snapshot.
-    pub fn note_snapshot_refused(&self) {
-        self.core.note_snapshot_refused();
-    }
-
-    /// Returns whether a follower has recently rejected a snapshot for lack of space.
-    pub fn was_snapshot_refused(&self) -> bool {
-        self.core.was_snapshot_refused()
-    }
-
     /// Whether compacted history is still being removed from the disk.
     pub fn is_compacting(&self) -> bool {
         self.core.is_compacting()

@@ -55,6 +55,7 @@ impl LogOperation {
             Self::SetAuthEnabled(is_enabled) => Some(Operation::Access(set_auth(*is_enabled))),
             Self::Base(_)
             | Self::InitializeStore(_)
+            | Self::ReportSpace(_)
             | Self::ReplaceStoreId(_)
             | Self::Etcd(_)
             | Self::ScannedTxn(_) => None,

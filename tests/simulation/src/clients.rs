@@ -139,7 +139,7 @@ async fn write(mut worker: Worker, probes: Arc<Probes>) {
             .log
             .last()
             .and_then(|op| op.note.as_ref())
-            .is_some_and(|it| it.contains("quota"))
+            .is_some_and(|it| it.contains("no space:"))
         {
             count("write refused at the quota", 1);
             probes.answered.store(sent, Ordering::Relaxed);

@@ -19,7 +19,7 @@ struct Planted {
     may_trigger: fn(&Plan) -> bool,
 }
 
-const ALL: [Planted; 9] = [
+const ALL: [Planted; 10] = [
     Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
     Planted {
         name: "lease-ends-early",
@@ -27,6 +27,11 @@ const ALL: [Planted; 9] = [
         may_trigger: |plan| plan.workloads.contains(&Workload::Lease),
     },
     Planted { name: "unseeded-learner", seeds: 50, may_trigger: |plan| plan.has(&[Kind::Join], 0) },
+    Planted {
+        name: "absent-disk-ignored",
+        seeds: 2_000,
+        may_trigger: |plan| plan.bulk_bytes >= 40_000 && plan.members >= 3,
+    },
     Planted {
         name: "hung-leader-stays",
         seeds: 2_000,

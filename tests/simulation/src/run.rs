@@ -22,7 +22,7 @@ use crate::cluster::node::{KEY_FILE, Node, Role, client_address, machine_of};
 use crate::plan::Plan;
 use crate::system::executor::Executor;
 use crate::system::machine::Machine;
-use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
+use crate::system::{MILLISECOND, NEVER, Nanos, SECOND, scheduler};
 use crate::timeline::{self, abort, count, finding, print_event};
 use crate::{archive, space};
 
@@ -35,6 +35,8 @@ const PAUSE_MAX: Nanos = 10 * SECOND;
 const PAUSE_STEPS: u64 = 20;
 /// Plans with values of this size end with a full store.
 const FILL_FROM_BULK_BYTES: usize = 40_000;
+/// The disk of the voter that is away while the store is filled.
+const SMALL_DISK_MIB: u64 = 40;
 
 struct Run {
     cluster: Cluster,
@@ -256,8 +258,24 @@ impl Run {
     }
 
     fn fill_and_empty(&mut self, rng: &mut Rng) {
+        let small = self.cluster.shrink_disk(SMALL_DISK_MIB);
+        if let Some(index) = small {
+            print_event(&self.cluster.nodes[index].name, "has a smaller disk, and will be away");
+            self.run_until(scheduler::now() + self.pause_max());
+            self.cluster.kill(index);
+            self.cluster.nodes[index].start_at = NEVER;
+        }
         let client = self.client();
         while !self.complete("a write", space::add_keys(client.clone(), Rng::new(rng.next()))) {}
+        if let Some(index) = small {
+            let revision = |node: &Node| node.handles().map(|it| it.raft.applied_revision());
+            let full = self.cluster.nodes.iter().filter_map(revision).max();
+            self.cluster.nodes[index].start_at = scheduler::now();
+            self.until("the full store on the smaller disk", |cluster| {
+                (revision(&cluster.nodes[index]) >= full).then_some(())
+            });
+            count("caught up on a smaller disk", 1);
+        }
         self.complete("a write after the delete", space::delete_keys(client));
         self.cluster.compare_hashes();
     }

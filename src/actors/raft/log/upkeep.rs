@@ -40,12 +40,20 @@ impl RaftSnapshots {
         }
     }
 
-    /// Purges the log whenever retention allows it.
-    pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
+    /// Purges the log whenever retention allows it. An entry that is `unreplayable` for a member is
+    /// purged too, which makes the leader send that member a snapshot.
+    pub(in crate::actors::raft) async fn purge_log(
+        self,
+        config: RaftConfig,
+        unreplayable: impl Fn() -> Option<u64>,
+    ) {
         let mut bytes_before = 0;
         loop {
             let input = self.retention_input(&config).await;
-            if let Some(up_to) = purge_up_to(&input) {
+            let purgeable = input.durable.min(input.held.or(input.durable));
+            let skipped =
+                unreplayable().filter(|it| input.purged < Some(*it) && Some(*it) <= purgeable);
+            if let Some(up_to) = purge_up_to(&input).max(skipped) {
                 self.purge(up_to).await;
             }
 

@@ -11,6 +11,7 @@ mod followers;
 mod network;
 mod pacing;
 mod pipeline;
+mod replay;
 mod window;
 
 use std::sync::Arc;
@@ -43,13 +44,14 @@ pub struct Replication {
     leads_since: Mutex<Option<Instant>>,
     /// Each append in flight holds a read lock. Installing a snapshot holds the write lock.
     install_gate: RwLock<()>,
+    replay: replay::Replay,
 }
 
 impl Replication {
     /// `acknowledged` is what the engine's [`Network`] records.
     pub fn new(engine: Arc<Engine>, acknowledged: AllAcknowledged) -> Self {
-        let (commit_waiters, leads_since, install_gate) = Default::default();
-        Self { engine, acknowledged, commit_waiters, leads_since, install_gate }
+        let (commit_waiters, leads_since, install_gate, replay) = Default::default();
+        Self { engine, acknowledged, commit_waiters, leads_since, install_gate, replay }
     }
 
     /// Asks the leader to send each new commit index immediately, until the result is dropped.
@@ -88,8 +90,8 @@ impl Replication {
         outcome
     }
 
-    /// Handles an append or a heartbeat from the leader.
-    pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
+    /// Passes an append or a heartbeat to openraft.
+    async fn append_all(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
         // The member falls behind but stays up, instead of stopping at a failed write.
         if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
             return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });

@@ -37,7 +37,7 @@ use crate::rpc::peer::{
 };
 use crate::storage::log::LogStore;
 
-use crate::storage::state::{Prepared, StateStore};
+use crate::storage::state::Prepared;
 use crate::types::{NodeId, PeerAddress, Vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
@@ -59,7 +59,6 @@ pub struct Network {
     outbox: Outbox,
     acknowledged: AllAcknowledged,
     log: LogStore,
-    state: StateStore,
 }
 
 impl Network {
@@ -68,9 +67,8 @@ impl Network {
         outbox: Outbox,
         acknowledged: AllAcknowledged,
         log: LogStore,
-        state: StateStore,
     ) -> Self {
-        Self { peers, outbox, acknowledged, log, state }
+        Self { peers, outbox, acknowledged, log }
     }
 
     fn connection(&self, target: NodeId, node: &PeerAddress, entries: Lane) -> PeerNetwork {
@@ -85,7 +83,6 @@ impl Network {
             purge_index: Arc::clone(&self.acknowledged.purge_index),
             skips_probe: false,
             log: self.log.clone(),
-            state: self.state.clone(),
         }
     }
 }
@@ -117,7 +114,6 @@ pub struct PeerNetwork {
     /// timeout.
     skips_probe: bool,
     log: LogStore,
-    state: StateStore,
 }
 
 impl PeerNetwork {
@@ -370,7 +366,6 @@ impl PeerNetwork {
             }))) => Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote))),
             Err(SendError::Call(error)) => {
                 if matches!(error, PeerCallError::Refused(PeerRefusal::Storage { .. })) {
-                    self.state.note_snapshot_refused();
                     // The attempt may have written a whole file.
                     sleep((4 * started.elapsed()).clamp(NO_SPACE_PAUSE, NO_SPACE_PAUSE_MAX)).await;
                 }

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use super::batch_queue::BatchQueue;
 use super::large_writes::Attempt;
-use super::space::adds;
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::limits::SHARING_MAX;
@@ -64,7 +63,7 @@ pub(super) fn may_batch(write: &ForwardedWrite) -> bool {
 }
 
 pub(super) fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
-    let kind = |it: &Queued| (it.leader.0, adds(&it.write.operation));
+    let kind = |it: &Queued| (it.leader.0, it.write.operation.adds_data());
     let mut batches: Vec<Vec<Queued>> = Vec::new();
     for next in queued.into_iter().filter(|it| !it.outcome.is_closed()) {
         match batches.iter_mut().rfind(|batch| kind(&batch[0]) == kind(&next)) {

@@ -15,6 +15,7 @@ mod propose;
 mod queue;
 mod scans;
 mod space;
+mod space_reports;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -5,6 +5,7 @@
 //! rejected only if its tombstones would fill the disk, which cannot happen to a state within its
 //! limit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,16 +14,16 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
-use crate::storage::budget::{self, Peer, is_near};
+use crate::failpoint::{Fault, planted};
+use crate::storage::budget::{self, is_near};
 use crate::types::etcd_records::Alarm;
-use crate::types::import::Step;
 use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
+use crate::types::space::{SpaceCause, SpaceLimit, SpaceReport, SpaceReports};
 use crate::types::{
-    KeyRange, LogOperation, NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse,
-    TxnOperation, TxnRequest,
+    KeyRange, LogOperation, NodeId, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest,
 };
 
-/// How often a node measures its space, and the leader queries the other members.
+/// How often a node measures its space.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval while a state that is near a limit is changing.
 const MEASURE_INTERVAL_URGENT: Duration = Duration::from_millis(100);
@@ -30,83 +31,138 @@ const MEASURE_INTERVAL_URGENT: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks again.
 const WAIT_POLL: Duration = Duration::from_millis(20);
+/// How long the leader uses a report that it has received. A member repeats it until it is committed.
+const RECEIVED_REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The leader's knowledge of the members' space limits.
+/// This node's knowledge of the members' space limits.
 #[derive(Debug, Default)]
 pub(super) struct Limits(Mutex<KnownLimits>);
 
 #[derive(Debug, Default)]
 struct KnownLimits {
-    strictest: Option<Peer>,
-    /// The size at which history is compacted to free space, in addition to this member's capacity.
-    history_limit: Option<u64>,
+    /// The reports of the other members.
+    reports: SpaceReports,
+    /// The limit that follows from them.
+    cluster: Option<SpaceLimit>,
+    /// The reports that this leader has received. They cannot commit if most disks are full.
+    received: BTreeMap<NodeId, (SpaceReport, Instant)>,
     /// When writes started being held up.
     full_since: Option<Instant>,
+    /// Whether a refusal has been logged since then.
+    is_logged: bool,
+}
+
+/// A limit that the leader's state has reached.
+struct Shortage {
+    limit: SpaceLimit,
+    used_bytes: u64,
+    since: Instant,
 }
 
 impl Writes {
-    /// Measures this node's space, and queries the other members while it leads. Runs until
-    /// consensus stops.
+    /// Measures this node's space, and follows the members' reports. Runs until consensus stops.
     pub async fn watch_space(self: Arc<Self>) {
         let (mut server, mut applied) = (self.engine.server().clone(), None);
+        let state = self.engine.state();
+        let (mut registry, mut unrecorded) = (state.node_registry(), SpaceReports::new());
         loop {
             drop(server.borrow_and_update());
-            let state = self.engine.state();
-            let is_counting =
-                state.measure_space(self.history_limit()).await.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "cannot measure the free space");
-                    false
-                });
-            let others =
-                if self.engine.is_leader() { self.members.statuses().await } else { Vec::new() };
-            self.note_limits(&others);
-            let waits = self.shortage().is_some_and(|(_, since)| since.elapsed() < WAIT_MAX);
+            registry.mark_unchanged();
+            // The recorded reports take effect without waiting for the disk or for a peer.
+            self.note_reports(&unrecorded);
+            let lowest = self.lowest_limit(1).min(self.space().limit_bytes);
+            let is_counting = state.measure_space(lowest).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot measure the free space");
+                false
+            });
+            unrecorded = self.unrecorded_reports().await;
+            self.note_reports(&unrecorded);
+            let waits = self.shortage().is_some_and(|it| it.since.elapsed() < WAIT_MAX);
             let is_writing =
                 std::mem::replace(&mut applied, self.engine.applied_log_id()) != applied;
-            let mut all = others.iter().map(|status| status.space).chain([self.space()]);
-            let is_near = all.any(|space| is_near(space.used_bytes, space.limit_bytes));
+            let SpaceUse { used_bytes, limit_bytes, .. } = self.space();
+            let is_near = is_near(used_bytes, limit_bytes.min(self.history_limit()));
             let is_urgent = waits || is_counting || is_writing && is_near;
             tokio::select! {
                 () = sleep(if is_urgent { MEASURE_INTERVAL_URGENT } else { MEASURE_INTERVAL }) => {}
                 changed = server.changed() => if changed.is_err() { return },
+                changed = registry.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    fn note_limits(&self, others: &[NodeStatus]) {
-        let peer = |status: &NodeStatus| {
-            // A deposed leader may report itself as full at a limit that is not its capacity.
-            let is_full = status.space.is_full && status.role != NodeRole::Leader;
-            let space = SpaceUse { is_full, ..status.space };
-            Peer { node_id: status.node_id, is_voter: status.role != NodeRole::Learner, space }
-        };
-        let peers: Vec<_> = others.iter().map(peer).collect();
-        let strictest = budget::strictest(&peers, self.members.view().voters().len());
-        let state = self.engine.state();
-        // A leader that is short of space transfers leadership if there is another voter.
-        let stays = self.engine.is_leader() && !peers.iter().any(|peer| peer.is_voter);
-        let own = stays.then(|| state.space(0).budget.limit);
-        let behind = peers.iter().filter(|_| state.was_snapshot_refused());
-        let limits = strictest.iter().chain(behind).map(|peer| peer.space.limit_bytes);
-        let history_limit = limits.chain(own).min();
+    fn note_reports(&self, unrecorded: &SpaceReports) {
+        let (view, me) = (self.members.view(), self.engine.node().node_id);
+        let mut reports = unrecorded.clone();
+        reports.extend(&self.engine.node_registry().space);
         let mut known = self.limits.0.lock();
-        (known.strictest, known.history_limit) = (strictest, history_limit);
+        known
+            .received
+            .retain(|_, (_, at)| view.is_leader && at.elapsed() < RECEIVED_REPORT_AGE_MAX);
+        reports.extend(known.received.iter().map(|(node, (report, _))| (*node, *report)));
+        reports.retain(|node, _| *node != me && view.contains(*node));
+        if planted(Fault::AbsentDiskIgnored) {
+            reports.retain(|node, _| view.alive.contains(node));
+        }
+        known.cluster = budget::cluster_limit(&reports, &view.voters(), &view.alive);
+        known.reports = reports;
     }
 
     /// Returns the size at which history is compacted to free space, in addition to this member's
-    /// capacity.
+    /// capacity. On the leader, that is the lowest limit that the current data are within.
     pub fn history_limit(&self) -> u64 {
-        self.limits.0.lock().history_limit.unwrap_or(u64::MAX)
+        let space = self.engine.state().space(0);
+        self.lowest_limit(space.stored_bytes.saturating_sub(space.history_bytes).max(1))
+    }
+
+    /// Returns the lowest limit of a member that is at least `bytes_min`, if this node leads.
+    fn lowest_limit(&self, bytes_min: u64) -> u64 {
+        let (own, is_leader) = (self.engine.state().space(0).budget.limit, self.engine.is_leader());
+        let known = self.limits.0.lock();
+        let others = known.reports.values().flat_map(|it| [it.limit_bytes, it.capacity_bytes]);
+        others.chain([own]).filter(|it| is_leader && *it >= bytes_min).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the last entry that a member has no space to replay, although a snapshot would fit.
+    pub fn unreplayable_index(&self) -> Option<u64> {
+        let stored = self.engine.state().space(0).stored_bytes;
+        let known = self.limits.0.lock();
+        let fitting =
+            known.reports.values().filter(|it| budget::snapshot_fits(stored, it.limit_bytes));
+        fitting.filter_map(|report| report.paused_at).max()
     }
 
     /// Returns this node's space usage. A leader reports itself as full whenever it rejects writes,
-    /// and a follower when it reaches its capacity.
+    /// and a follower when it reaches its capacity or that of the cluster.
     pub fn space(&self) -> SpaceUse {
+        if self.engine.is_leader()
+            && let Some(Shortage { limit, used_bytes, .. }) = self.shortage()
+        {
+            return SpaceUse { used_bytes, limit_bytes: limit.bytes, is_full: true };
+        }
         let space = self.engine.state().space(0);
-        let (used_bytes, is_full) = (space.used_bytes, space.used_bytes >= space.budget.capacity);
-        let limit_bytes = if is_full { space.budget.capacity } else { space.budget.limit };
-        let refusing = self.engine.is_leader().then(|| self.shortage()).flatten();
-        refusing.map_or(SpaceUse { used_bytes, limit_bytes, is_full }, |((_, space), _)| space)
+        let cluster = self.limits.0.lock().cluster.map_or(u64::MAX, |it| it.bytes);
+        let (used_bytes, capacity) = (space.used_bytes, space.budget.capacity.min(cluster));
+        let is_full = used_bytes >= capacity;
+        let limit_bytes = if is_full { capacity } else { space.budget.limit.min(capacity) };
+        SpaceUse { used_bytes, limit_bytes, is_full }
+    }
+
+    /// Returns the limits that can make the leader refuse a write.
+    pub fn space_limits(&self) -> Vec<SpaceLimit> {
+        let (view, mut reports) = (self.members.view(), self.limits.0.lock().reports.clone());
+        reports.retain(|node, _| view.is_voter(*node));
+        reports.insert(self.engine.node().node_id, self.own_report());
+        let limits = reports.iter().flat_map(|(node, it)| [it.capacity(*node), it.limit(*node)]);
+        self.alarm().into_iter().chain(limits).collect()
+    }
+
+    /// An alarm raised by an operator acts as a limit of zero on the leader.
+    fn alarm(&self) -> Option<SpaceLimit> {
+        self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace).then(|| {
+            let node_id = self.engine.leader_id().unwrap_or(self.engine.node().node_id);
+            SpaceLimit { bytes: 0, node_id, cause: SpaceCause::Alarm }
+        })
     }
 
     /// Waits until there is space for an operation, or rejects it. Runs on the leader.
@@ -115,23 +171,39 @@ impl Writes {
         operation: &LogOperation,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        while let Some(((node_id, space), since)) = self.shortage().filter(|_| adds(operation)) {
-            if since.elapsed() >= WAIT_MAX
-                || self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace)
-            {
+        if let &LogOperation::ReportSpace((node, report)) = operation {
+            self.limits.0.lock().received.insert(node, (report, Instant::now()));
+            // A failed write would stop a node that can still serve reads.
+            if self.engine.state().space(0).budget.writable == 0 {
+                return Err(RequestError::Refused {
+                    reason: "the leader's disk is full".to_owned(),
+                });
+            }
+        }
+        while let Some(Shortage { limit, used_bytes, since }) =
+            self.shortage().filter(|_| operation.adds_data())
+        {
+            let node_id = limit.node_id;
+            if since.elapsed() >= WAIT_MAX || limit.cause == SpaceCause::Alarm {
                 // The rejection is final, so it must not come from a deposed leader.
                 if !self.members.view().leads_a_quorum() {
                     let reason = "this node is low on disk space and reaches no quorum".to_owned();
                     return Err(RequestError::Unavailable { reason });
                 }
-                let SpaceUse { used_bytes, limit_bytes, .. } = space;
-                return Err(RequestError::NoSpace { node_id, used_bytes, limit_bytes });
+                if !std::mem::replace(&mut self.limits.0.lock().is_logged, true) {
+                    tracing::warn!(used_bytes, "refusing writes that add data: {limit}");
+                }
+                return Err(RequestError::NoSpace {
+                    node_id,
+                    used_bytes,
+                    limit_bytes: limit.bytes,
+                });
             }
             if Instant::now() + WAIT_POLL >= self.engine.leader_wait_deadline(deadline)
                 || !self.engine.is_leader()
             {
                 return Err(RequestError::Unavailable {
-                    reason: format!("member {node_id} is low on disk space"),
+                    reason: format!("waiting for space: {limit}"),
                 });
             }
             sleep(WAIT_POLL).await;
@@ -140,22 +212,15 @@ impl Writes {
         self.check_tombstones(operation).await
     }
 
-    /// Returns the member whose limit the leader's state has reached, and since when.
-    fn shortage(&self) -> Option<((NodeId, SpaceUse), Instant)> {
-        let own = self.engine.state().space(self.proposals.pending_bytes());
+    fn shortage(&self) -> Option<Shortage> {
+        let space = self.engine.state().space(self.proposals.pending_bytes());
+        let (own, alarm) = (space.budget.report().limit(self.engine.node().node_id), self.alarm());
         let mut known = self.limits.0.lock();
-        let (node_id, limit_bytes) = match known.strictest {
-            Some(peer) if peer.space.limit_bytes < own.budget.limit => {
-                (peer.node_id, peer.space.limit_bytes)
-            }
-            _ => (self.engine.node().node_id, own.budget.limit),
-        };
-        // An alarm raised by an operator acts as a limit of zero.
-        let is_alarmed = self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace);
-        let limit_bytes = if is_alarmed { 0 } else { limit_bytes };
-        let (used_bytes, is_full) = (own.used_bytes, own.used_bytes >= limit_bytes);
+        let limit = alarm.or(known.cluster.filter(|it| it.bytes < own.bytes)).unwrap_or(own);
+        let is_full = space.used_bytes >= limit.bytes;
         known.full_since = is_full.then(|| known.full_since.unwrap_or_else(Instant::now));
-        Some(((node_id, SpaceUse { used_bytes, limit_bytes, is_full }), known.full_since?))
+        known.is_logged &= is_full;
+        Some(Shortage { limit, used_bytes: space.used_bytes, since: known.full_since? })
     }
 
     /// Rejects a delete whose tombstones do not fit on this disk, because it could neither finish
@@ -203,24 +268,6 @@ fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
     }
 }
 
-/// Returns whether an operation can permanently grow the state.
-pub(super) fn adds(operation: &LogOperation) -> bool {
-    match operation {
-        LogOperation::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,
-        LogOperation::Base(Operation::Txn(request)) => txn_adds(request),
-        LogOperation::Import(step) => *step != Step::Abandon,
-        _ => false,
-    }
-}
-
-fn txn_adds(request: &TxnRequest) -> bool {
-    request.success.iter().chain(&request.failure).any(|operation| match operation {
-        TxnOperation::Put(_) => true,
-        TxnOperation::Range(_) | TxnOperation::DeleteRange(_) => false,
-        TxnOperation::Txn(nested) => txn_adds(nested),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,7 +295,11 @@ mod tests {
             (Operation::Compact(CompactRequest { revision: 1 }), false),
             (Operation::ContinueDelete { revision: 1, keys: 1 }, false),
         ] {
-            assert_eq!(adds(&operation.clone().into()), expected, "{operation:?}");
+            assert_eq!(
+                LogOperation::from(operation.clone()).adds_data(),
+                expected,
+                "{operation:?}"
+            );
         }
     }
 }

@@ -195,7 +195,7 @@ fn put_staged_delete(buffer: &mut Vec<u8>, staged: &StagedDelete) {
 }
 
 fn put_node_registry(buffer: &mut Vec<u8>, registry: &StoreRegistry) {
-    let StoreRegistry { nodes, store_id, etcd } = registry;
+    let StoreRegistry { nodes, store_id, etcd, space } = registry;
     let NodeRegistry {
         last_node_id,
         last_join_id,
@@ -220,6 +220,9 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &StoreRegistry) {
     }
     if *etcd != EtcdRecords::default() {
         put_postcard(buffer, etcd);
+    }
+    if !space.is_empty() {
+        put_postcard(buffer, space);
     }
 }
 

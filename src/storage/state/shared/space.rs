@@ -92,8 +92,7 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
             REFUSED,
             REFUSED_ROTATED,
         ]),
-        audit_max: options.audit_bytes_max,
-        // With `--wal-dir` the log has another disk, of which it takes the same share.
+        // With `--wal-dir` the log has another disk, of which it takes at most an eighth.
         log_max: options.log_bytes_max.min(disk_space(&directory.join(LOG))?.total_bytes / 8),
         quota: options.quota_bytes,
         map: stats.map_bytes,

@@ -73,8 +73,6 @@ pub(crate) struct StateCore {
     /// The compact revision that the flusher has last seen.
     removed_revision: AtomicU64,
     pins: HistoryPins,
-    /// When a follower last refused a snapshot for lack of space.
-    snapshot_refused: Mutex<Option<std::time::Instant>>,
     open_views: Budget,
     /// The number of keys put since startup.
     keys_put: AtomicU64,
@@ -141,7 +139,6 @@ impl StateCore {
             delete_step_us: Default::default(),
             removed_revision: Default::default(),
             pins,
-            snapshot_refused: Default::default(),
             open_views: Default::default(),
             keys_put: Default::default(),
             keys_deleted: Default::default(),

@@ -125,7 +125,18 @@ impl Cluster {
         }
     }
 
-    fn kill(&mut self, index: usize) {
+    /// Gives a voter that the others can do without a disk of `mib`, of which at least half is free.
+    /// Returns its index.
+    pub fn shrink_disk(&self, mib: u64) -> Option<usize> {
+        let voters = self.nodes.iter().filter(|node| node.role == Role::Voter).count();
+        self.nodes.iter().position(|node| {
+            let resize = |mib| isolation::resize_disk(&disk_of(node.slot), mib).is_ok();
+            let is_follower = node.role == Role::Voter && node.slot != self.leadership.1;
+            voters >= 3 && is_follower && resize(mib / 2) && resize(mib)
+        })
+    }
+
+    pub fn kill(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         node.kill(&mut self.executor);
         self.endpoints.world.process_changed(node.slot);

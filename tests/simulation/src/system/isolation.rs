@@ -79,6 +79,15 @@ pub fn mount_disk(path: &Path, mib: u64) -> io::Result<()> {
     checked(unsafe { libc::mount(kind, path.as_ptr(), kind, 0, options.as_ptr().cast()) })
 }
 
+/// Changes the size of a disk. Fails if its files take more.
+pub fn resize_disk(path: &Path, mib: u64) -> io::Result<()> {
+    let path = CString::new(path.as_os_str().as_encoded_bytes())?;
+    let (kind, options) = (c"tmpfs".as_ptr(), CString::new(format!("size={mib}m"))?);
+    let flags = libc::MS_REMOUNT;
+    // SAFETY: the strings outlive the call.
+    checked(unsafe { libc::mount(kind, path.as_ptr(), kind, flags, options.as_ptr().cast()) })
+}
+
 /// Creates a file that takes all free space of its disk but `left_bytes`.
 pub fn fill_disk(path: &Path, left_bytes: u64) -> io::Result<()> {
     let file = File::create(path)?;

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::StateCore;
-use crate::clock::monotonic;
 use crate::storage::StorageError;
 use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::state::shared::history_count::HistoryCount;
@@ -12,9 +11,6 @@ use crate::storage::state::shared::space::Space;
 
 /// The number of batches after a slow one that are applied off the runtime's workers.
 const OFFLOADED_BATCHES: u32 = 256;
-
-/// How long after its last rejection a follower counts as lacking the space for a snapshot.
-const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 
 impl StateCore {
     /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
@@ -83,16 +79,6 @@ impl StateCore {
     /// Returns how long the last step of a staged delete took to apply.
     pub(crate) fn last_delete_step(&self) -> Duration {
         Duration::from_micros(self.delete_step_us.load(Relaxed))
-    }
-
-    /// Records that a follower has no space for a snapshot.
-    pub(crate) fn note_snapshot_refused(&self) {
-        *self.snapshot_refused.lock() = Some(monotonic());
-    }
-
-    /// Returns whether a follower has recently rejected a snapshot for lack of space.
-    pub(crate) fn was_snapshot_refused(&self) -> bool {
-        self.snapshot_refused.lock().is_some_and(|at| at.elapsed() < SNAPSHOT_REFUSED_FOR)
     }
 
     /// Returns the number of open views.
