@@ -48,10 +48,7 @@ impl Log {
         let (sink, _watch) = FatalSink::channel();
         let store = LogStore::open(&data, LogOptions::default(), sink, Arc::new(NoHooks))
             .expect("a new log");
-        store.convert().expect("a thread");
-        while !store.is_converted() {
-            std::thread::yield_now();
-        }
+        store.use_newest_format().expect("a writable directory");
         let value = vec![7; value_bytes].into();
         Self { store, value, next: 0, purged: 0, _directory: directory }
     }

@@ -2,14 +2,10 @@
 //! database in etcd's format.
 #![no_main]
 
-use chainfire::storage::{fuzzing, log};
+use chainfire::storage::fuzzing;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(
-    init: chainfire_fuzz::plant(seeds()),
+    init: chainfire_fuzz::plant(fuzzing::database_file_seeds()),
     |bytes: &[u8]| chainfire_fuzz::with_file(bytes, fuzzing::database_file)
 );
-
-fn seeds() -> Vec<Vec<u8>> {
-    [fuzzing::database_file_seeds(), vec![log::fuzzing::database_seed()]].concat()
-}

@@ -1,4 +1,4 @@
-//! A log entry, the log's metadata records, and the journal.
+//! A log entry, a record, and the metadata and the journal of log format 2.
 #![no_main]
 
 use chainfire::storage::log::fuzzing;
@@ -8,7 +8,7 @@ fuzz_target!(
     init: chainfire_fuzz::plant(fuzzing::seeds()),
     |bytes: &[u8]| {
         fuzzing::entry(bytes);
-        fuzzing::records(bytes);
-        fuzzing::journal(bytes);
+        fuzzing::record(bytes);
+        chainfire::storage::migrate::fuzzing::log_database(bytes);
     }
 );

@@ -241,11 +241,7 @@ impl NodeConfig {
             listen_http: free_port,
             listen_etcd: ListenEtcd::Off,
             listen_metrics: ListenMetrics::Off,
-            storage: StorageConfig {
-                log_map_bytes: maps_bytes,
-                state_map_bytes: maps_bytes,
-                ..StorageConfig::default()
-            },
+            storage: StorageConfig { state_map_bytes: maps_bytes, ..StorageConfig::default() },
             ..Self::default()
         }
     }

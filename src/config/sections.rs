@@ -193,7 +193,7 @@ impl RaftConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// The maximum size of the log's memory map, which exists only until an upgrade is finished.
+    /// Has no effect, because the log is not mapped into memory.
     pub log_map_bytes: u64,
     /// The maximum size of the state's memory map.
     pub state_map_bytes: u64,

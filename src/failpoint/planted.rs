@@ -13,6 +13,8 @@ pub(crate) enum Fault {
     StaleReadIndex,
     /// Unparseable data at the end of the journal is treated as never acknowledged.
     DroppedJournalTail,
+    /// A log block of which only some sectors were written is treated as corrupt.
+    TornWriteIsDamage,
     /// A record of the state is returned without verifying its checksum.
     NoChecksum,
     /// A session is evicted while its client may still retry, and an unknown session is accepted
@@ -46,6 +48,7 @@ impl Fault {
     const ALL: [Self; 14] = [
         Self::StaleReadIndex,
         Self::DroppedJournalTail,
+        Self::TornWriteIsDamage,
         Self::NoChecksum,
         Self::SessionEvicted,
         Self::ClockRunsOn,
@@ -64,6 +67,7 @@ impl Fault {
         match self {
             Self::StaleReadIndex => "stale-read-index",
             Self::DroppedJournalTail => "dropped-journal-tail",
+            Self::TornWriteIsDamage => "torn-write-is-damage",
             Self::NoChecksum => "no-checksum",
             Self::SessionEvicted => "session-evicted",
             Self::ClockRunsOn => "clock-runs-on",

@@ -113,7 +113,6 @@ pub(super) fn can_rebuild_log(damage: &StorageError, state: &StateStore, node_id
 /// Rebuilds the log so that it begins after the last applied entry. Blocks.
 pub(super) fn rebuild_log(
     directory: &DataDir,
-    map_bytes: u64,
     state: &StateStore,
     damage: &StorageError,
 ) -> Result<(), StorageError> {
@@ -123,7 +122,7 @@ pub(super) fn rebuild_log(
         "the log is corrupt and is rebuilt after the state; the node does not vote until a \
          leader has resent the entries that it may have acknowledged"
     );
-    rebuild(&directory.log_path(), map_bytes, applied, damage)
+    rebuild(&directory.log_path(), applied, damage)
 }
 
 /// Fails if the log lost entries that no other member has. Consensus must be running, because the

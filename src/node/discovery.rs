@@ -20,7 +20,7 @@ use crate::config::{InitialCluster, NodeConfig};
 use crate::rpc::transport::{ConnectOptions, call_context, connect_store};
 use crate::runtime::blocking;
 use crate::storage::Joining;
-use crate::storage::repair::discard_if_unused;
+use crate::storage::unused::discard_if_unused;
 use crate::types::{ClusterRequest, JoinRequest, MemberRole, NodeStatus, RequestError};
 
 /// The timeout of a status request, including connecting. It allows five round trips of 600 ms.

@@ -18,7 +18,8 @@ use crate::storage::directory::{
     check_usable, create_directories, fence_etcd_wal, is_initialized, log_link,
 };
 use crate::storage::names::IDENTITY;
-use crate::storage::repair::{PeerBook, discard_if_unused};
+use crate::storage::repair::PeerBook;
+use crate::storage::unused::discard_if_unused;
 use crate::storage::{Identity, Joining, StorageError, sole_member};
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::etcd_records::{EtcdChange, MemberUrls};

@@ -44,7 +44,7 @@ pub(super) fn register(
             let gauges = DatabaseGauges {
                 file_bytes: stats.file_bytes,
                 used_bytes: stats.disk_bytes,
-                limit_bytes: stats.map_bytes,
+                limit_bytes: stats.limit_bytes,
                 read_transactions: 0,
             };
             metrics.database("log", &gauges);

@@ -11,7 +11,7 @@ use crate::rpc::server::ListenerLimits;
 use crate::rpc::server::limits::{PEER_BYTES_MAX, PEER_REQUESTS_MAX};
 use crate::service::{Admission, RateLimit};
 use crate::storage::log::LogOptions;
-use crate::storage::names::{LOG, STATE};
+use crate::storage::names::STATE;
 use crate::storage::state::StateOptions;
 
 /// The minimum amount of data that a memory map is sized for, because a limit may be exceeded while
@@ -80,11 +80,6 @@ pub(super) fn etcd_limits(config: &NodeConfig) -> ConnectionLimits {
 /// Returns the options of the log.
 pub(super) fn log_options(config: &NodeConfig) -> LogOptions {
     LogOptions {
-        map_bytes: map_bytes(
-            config.storage.log_map_bytes,
-            config.raft.log_bytes_max,
-            &config.data_dir.join(LOG),
-        ),
         tail_bytes_max: to_usize(config.storage.log_tail_bytes_max),
         read_bytes_max: to_usize(config.raft.append_bytes_max),
         ..LogOptions::default()

@@ -20,8 +20,12 @@ impl StorageHooks for Observer {
         self.metrics.log_committed(entries, bytes, seconds);
     }
 
-    fn log_checkpointed(&self, _entries: usize, seconds: f64) {
+    fn log_checkpointed(&self, seconds: f64) {
         self.metrics.log_checkpointed(seconds);
+    }
+
+    fn log_damaged(&self) {
+        self.metrics.damage_found(DamageKind::Log);
     }
 
     fn state_committed(&self, changes: usize, seconds: f64) {

@@ -137,7 +137,7 @@ pub fn detach_copy(data_dir: &Path, name: &str) -> Result<Restored, RestoreError
 /// Saves the state and the whole log of the stopped node in `data_dir` to `file`.
 pub async fn save_from_data_dir(data_dir: &Path, file: &Path) -> Result<Salvaged, RestoreError> {
     let config = NodeConfig::default().storage;
-    let log = LogOptions { map_bytes: config.log_map_bytes, ..LogOptions::default() };
+    let log = LogOptions::default();
     let state = StateOptions { map_bytes: config.state_map_bytes, ..StateOptions::default() };
     Ok(save_from_directory(data_dir, file, log, state).await?)
 }

@@ -8,18 +8,18 @@ use super::error::StartError;
 use super::limits::{log_options, state_options};
 use super::observer::Observer;
 use super::origin::Origin;
-use crate::config::{InitialCluster, NodeConfig};
+use crate::config::{InitialCluster, NodeConfig, StorageConfig};
 use crate::entropy;
 use crate::runtime::blocking;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
 use crate::storage::directory::{log_link, restored};
 use crate::storage::log::LogStore;
-use crate::storage::migrate::prepare_directory;
+use crate::storage::migrate::{convert_log, prepare_directory};
 use crate::storage::repair::DistrustMark;
 use crate::storage::repair::applied_on_disk;
 use crate::storage::state::StateStore;
 use crate::storage::stopped::mark_stopped;
-use crate::storage::{DataDir, FatalSink, Identity, StorageError};
+use crate::storage::{DataDir, FatalSink, Identity, StorageError, StorageHooks as _};
 
 /// The open data directory with its stores.
 pub(super) struct OpenStorage {
@@ -136,13 +136,17 @@ fn open_stores(
 ) -> Result<OpenStorage, StorageError> {
     let log_options = log_options(config);
     let applied = || applied_on_disk(&directory, state_options(config).map_bytes);
-    let log = LogStore::open_with_state(
-        &directory,
-        log_options,
-        fatal.clone(),
-        observer.clone(),
-        &applied,
-    );
+    let open_log = || {
+        convert_log(&directory, &*observer)?;
+        LogStore::open_with_state(
+            &directory,
+            log_options,
+            fatal.clone(),
+            observer.clone(),
+            &applied,
+        )
+    };
+    let log = open_log();
     let purged = log.as_ref().ok().and_then(LogStore::purged).map(|purged| purged.index);
     let (options, hooks) = (state_options(config), observer.clone());
     let state = StateStore::open_with_log(
@@ -155,8 +159,9 @@ fn open_stores(
     )?;
     let log = match log {
         Err(damage) if claims::can_rebuild_log(&damage, &state, directory.identity().node_id) => {
-            claims::rebuild_log(&directory, log_options.map_bytes, &state, &damage)?;
-            LogStore::open(&directory, log_options, fatal, observer)?
+            observer.log_damaged();
+            claims::rebuild_log(&directory, &state, &damage)?;
+            open_log()?
         }
         opened => opened?,
     };
@@ -168,9 +173,12 @@ fn open_stores(
 /// precede every other access to its stores.
 pub(super) async fn prepare(config: &NodeConfig) -> Result<(), StartError> {
     let (path, sizes) = (config.data_dir.clone(), config.storage.clone());
+    if sizes.log_map_bytes != StorageConfig::default().log_map_bytes {
+        tracing::warn!("storage.log_map_bytes has no effect; remove it from the configuration");
+    }
     let prepared = blocking(move || {
         crate::storage::reserve::release_if_full(&path);
-        prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes)
+        prepare_directory(&path, sizes.state_map_bytes)
     });
     Ok(prepared.await?)
 }

@@ -18,7 +18,7 @@ use std::fs;
 use std::path::Path;
 
 use super::directory::takeover::Takeover;
-use super::directory::{is_initialized, log_link, remove_contents, restored};
+use super::directory::{format, is_initialized, log_link, remove_contents, restored};
 use super::log::reset;
 use super::migrate::prepare_directory;
 use super::names::{LOG, STATE};
@@ -52,7 +52,7 @@ pub fn restore_snapshot(
             PeerBook::write(directory, &peers.collect())?;
         }
         let applied = restore(&directory.join(STATE), map_bytes, file, new_cluster)?;
-        reset(&directory.join(LOG), map_bytes, applied, node_id)?;
+        reset(&directory.join(LOG), applied, node_id)?;
         listed.map_or(Ok(()), |listed| restored::write(directory, listed))?;
         summary_of(&directory.join(STATE), map_bytes)
     })
@@ -72,12 +72,7 @@ pub fn finish_takeover(
             let state = directory.join(STATE);
             fs::rename(takeover.staging().join(STATE), &state)
                 .map_err(|source| StorageError::io("replace", &state, source))?;
-            reset(
-                &directory.join(LOG),
-                map_bytes,
-                summary_of(&state, map_bytes)?.applied,
-                identity.node_id,
-            )?;
+            reset(&directory.join(LOG), summary_of(&state, map_bytes)?.applied, identity.node_id)?;
         }
         PeerBook::write(directory, peers)
     })
@@ -94,7 +89,7 @@ pub fn detach(
     incarnation: u128,
     map_bytes: u64,
 ) -> Result<(ClusterId, StateSummary), StorageError> {
-    prepare_directory(path, map_bytes, map_bytes)?;
+    prepare_directory(path, map_bytes)?;
     let directory = DataDir::open_existing(path)?;
     stopped::check(directory.path())?;
     check_trusted(&directory)?;
@@ -182,7 +177,8 @@ fn reset_log(
     let held = summary_of(&directory.state_path(), map_bytes)?;
     directory.clear_claims()?;
     log_link::unlink(directory.path())?;
-    reset(&directory.log_path(), map_bytes, held.applied, node_id)?;
+    format::raise(directory.path(), format::SEGMENTS_VERSION)?;
+    reset(&directory.log_path(), held.applied, node_id)?;
     // The new log starts after the state, so it does not continue any existing snapshot.
     for path in [directory.snapshots_path(), directory.incoming_path()] {
         let failed = |source| StorageError::io("clear", &path, source);

@@ -10,6 +10,7 @@ use std::path::Path;
 use super::Identity;
 use super::directory::format::{line, parse_line};
 use super::envelope::{self, ENVELOPE_BYTES};
+use super::environment::{Durability, Environment, EnvironmentOptions};
 use super::layout::history::{decode_history_record, encode_history_record};
 use super::layout::keys::{decode_key_record, encode_key_record};
 use super::layout::members::{decode_member, encode_member};
@@ -139,7 +140,7 @@ pub fn database_file(path: &Path) {
     let _ = SnapshotFile::open(path).and_then(|file| file.verify(|_| {}));
 }
 
-/// Returns a snapshot, and the same snapshot embedded after a bbolt meta page.
+/// Returns a snapshot, the same snapshot embedded after a bbolt meta page, and an LMDB file.
 pub fn database_file_seeds() -> Vec<Vec<u8>> {
     let mut embedded = vec![0; 512];
     embedded[16..20].copy_from_slice(&super::snapshot::BOLT_MAGIC.to_le_bytes());
@@ -147,7 +148,33 @@ pub fn database_file_seeds() -> Vec<Vec<u8>> {
     (embedded[25], embedded[56]) = (2, 1);
     embedded.extend(empty_snapshot());
     embedded.resize(embedded.len().next_multiple_of(512) + DIGEST_BYTES, 0);
-    vec![empty_snapshot(), embedded]
+    vec![empty_snapshot(), embedded, small_database()]
+}
+
+fn small_database() -> Vec<u8> {
+    use heed::types::Str;
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let options = EnvironmentOptions {
+        map_bytes: 1 << 16,
+        readers_max: 1,
+        databases_max: 2,
+        durability: Durability::EveryCommit,
+        read_ahead: true,
+    };
+    let environment = Environment::open(directory.path(), &options).expect("a new database");
+    let txn = environment.write().expect("a transaction");
+    let created = environment.heed().create_databases_and_commit(txn, |opener, txn| {
+        let first = opener.create_database(txn, Some("first"))?;
+        let second = opener.create_database(txn, Some("second"))?;
+        Ok(heed::CommitOrAbort::<_, ()>::Commit((first, second)))
+    });
+    let (table, _empty): (heed::Database<'static, Str, Str>, heed::Database<'static, Str, Str>) =
+        created.expect("two tables").unwrap_commit();
+    let mut txn = environment.write().expect("a transaction");
+    table.put(&mut txn, "key", "value").expect("a record fits");
+    environment.commit(txn).expect("a commit");
+    std::fs::read(directory.path().join(super::names::DATABASE)).expect("a database")
 }
 
 fn empty_snapshot() -> Vec<u8> {

@@ -10,8 +10,10 @@ pub trait StorageHooks: Send + Sync + 'static {
     /// The log acknowledged a batch with this many entries and encoded bytes. Both are 0 for a vote
     /// or a purge. The duration runs from the start of the batch to the end of its sync.
     fn log_committed(&self, _entries: usize, _bytes: usize, _seconds: f64) {}
-    /// The log recycled segments, or in format 2 moved entries from its journal into its tables.
-    fn log_checkpointed(&self, _entries: usize, _seconds: f64) {}
+    /// The log recycled segments.
+    fn log_checkpointed(&self, _seconds: f64) {}
+    /// A file of the log was corrupt or missing when the log was opened.
+    fn log_damaged(&self) {}
     /// The state committed a transaction with this many changes.
     fn state_committed(&self, _changes: usize, _seconds: f64) {}
     /// A snapshot file of this size was written.

@@ -64,6 +64,7 @@ pub mod snapshot;
 pub mod sole_member;
 pub mod state;
 pub mod stopped;
+pub(crate) mod unused;
 pub(crate) mod writeback;
 
 pub use directory::{DataDir, Identity, Joining, StartedClaim};

@@ -59,3 +59,5 @@ pub(crate) const INCOMING: &str = "incoming";
 pub(crate) const DATABASE: &str = "data.mdb";
 /// LMDB's name for the lock file of an environment, which holds its reader table.
 pub(crate) const READERS: &str = "lock.mdb";
+/// The journal of log formats 1 and 2.
+pub(crate) const JOURNAL: [&str; 2] = ["journal.0", "journal.1"];

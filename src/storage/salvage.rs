@@ -21,7 +21,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachin
 
 use super::directory::create_directories;
 use super::log::{LogOptions, LogStore};
-use super::migrate::prepare_directory;
+use super::migrate::{convert_log, prepare_directory};
 use super::names::{FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
 use super::repair::{DistrustMark, applied_on_disk};
 use super::snapshot::SnapshotFile;
@@ -116,8 +116,9 @@ async fn save_copy(
     log: LogOptions,
     state: StateOptions,
 ) -> Result<Salvaged, StorageError> {
-    prepare_directory(copy, log.map_bytes, state.map_bytes)?;
+    prepare_directory(copy, state.map_bytes)?;
     let directory = DataDir::open_existing(copy)?;
+    convert_log(&directory, &NoHooks)?;
     let (fatal, _failure) = FatalSink::channel();
     let applied = || applied_on_disk(&directory, state.map_bytes);
     let log =

@@ -20,6 +20,7 @@ pub(super) struct StorageMetrics {
     installed: SnapshotMetrics,
     state_damage: Counter,
     snapshot_damage: Counter,
+    log_damage: Counter,
     scrubbed_bytes: Counter,
     scrubs: Counter,
     scrub_seconds: Gauge,
@@ -60,6 +61,8 @@ pub enum DamageKind {
     State,
     /// A snapshot file.
     Snapshot,
+    /// The log, when it was opened.
+    Log,
 }
 
 impl NodeMetrics {
@@ -104,6 +107,7 @@ impl NodeMetrics {
         match kind {
             DamageKind::State => self.inner.storage.state_damage.increment(1),
             DamageKind::Snapshot => self.inner.storage.snapshot_damage.increment(1),
+            DamageKind::Log => self.inner.storage.log_damage.increment(1),
         }
     }
 
@@ -171,6 +175,7 @@ impl StorageMetrics {
             installed: SnapshotMetrics::new(registry, "installed"),
             state_damage: damage("state"),
             snapshot_damage: damage("snapshot"),
+            log_damage: damage("log"),
             scrubbed_bytes: registry.counter(&c::SCRUBBED_BYTES, Vec::new()),
             scrubs: registry.counter(&c::SCRUBS, Vec::new()),
             scrub_seconds: registry.gauge(&c::SCRUB_SECONDS, Vec::new()),

@@ -1,6 +1,7 @@
 //! A node that has lost acknowledged log entries reports the loss, and does not vote until it has
 //! recovered them. The leader detects the loss too.
 
+use std::io::Read as _;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,8 @@ use chainfire::wait::eventually;
 use crate::cluster::harness::{Cluster, FailpointHolds, Node, sleep_for};
 use crate::cluster::join::metric;
 
+const LOG_DAMAGE: &str = "chainfire_damage_found_total{kind=\"log\"}";
+
 /// The files of a node's log whose names start with `prefix`.
 pub(crate) fn log_files(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
     let files = std::fs::read_dir(data_dir.join("log")).expect("listed").flatten();
@@ -16,13 +19,6 @@ pub(crate) fn log_files(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
         .filter(|it| it.file_name().to_string_lossy().starts_with(prefix))
         .map(|it| it.path())
         .collect()
-}
-
-/// Waits until every running node of a new cluster has its log in segments.
-pub(crate) async fn wait_for_segments(cluster: &Cluster) {
-    for node in cluster.nodes.iter().filter(|node| node.is_running()) {
-        node.wait_logged("converted the log to segments").await;
-    }
 }
 
 /// Flips a bit of `value` in the log of a stopped node. Returns whether the value was found.
@@ -105,7 +101,6 @@ async fn lose_the_last_write(cluster: &mut Cluster, index: usize, with: &[usize]
 async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_lost() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
-    wait_for_segments(&cluster).await;
     let (follower, down) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[down].kill();
     let key = lose_the_last_write(&mut cluster, follower, &[leader]).await;
@@ -150,7 +145,6 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[follower].wait_accepted().await;
-    wait_for_segments(&cluster).await;
     // The log must have the only copy: a write in the state is not lost.
     holds[follower].hold("state.before_commit");
     let (key, value) = ("key".to_owned(), "only in the journal");
@@ -161,6 +155,8 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
     assert!(flip_in_log(&cluster.nodes[follower].data_dir, value));
     cluster.nodes[follower].restart();
     assert!(reports_lost_entries(&cluster.nodes[follower]));
+    assert_eq!(metric(&cluster.nodes[follower], LOG_DAMAGE), 1.0);
+    cluster.nodes[follower].wait_logged("kept a log segment that may hold lost entries").await;
     cluster.wait_converged().await;
     cluster.nodes[leader].wait_logged("lost acknowledged log entries").await;
     let id = cluster.status_of(follower).await.expect("the node responds").node_id;
@@ -177,7 +173,6 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     let mut cluster = Cluster::start(1);
-    wait_for_segments(&cluster).await;
     lose_the_last_write(&mut cluster, 0, &[]).await;
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
     let log = cluster.nodes[0].log();
@@ -196,7 +191,6 @@ async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
     holds.attach(&mut cluster.nodes[0]);
     holds.hold("state.before_commit");
     cluster.start_all();
-    wait_for_segments(&cluster).await;
     let value: Vec<u8> = rand::random_iter().take(bytes).collect();
     cluster.client().put("key", value.clone()).await.expect("acknowledged");
     cluster.nodes[0].kill();
@@ -219,7 +213,6 @@ async fn a_new_node_serves_its_first_put_without_either_control_file() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_survives_damage_to_log_entries_that_it_has_applied() {
     let mut cluster = Cluster::start(1);
-    wait_for_segments(&cluster).await;
     cluster.client().put("old", "applied long ago").await.expect("acknowledged");
     assert!(cluster.nodes[0].terminate().success());
     cluster.nodes[0].restart();
@@ -230,6 +223,83 @@ async fn a_single_node_survives_damage_to_log_entries_that_it_has_applied() {
     cluster.nodes[0].wait_logged("dropped damaged log entries that the state has applied").await;
     for (key, value) in [("old", "applied long ago"), ("new", "just written")] {
         assert_eq!(cluster.client().get(key).await.expect("read").expect("it exists").value, value);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_survives_damage_to_applied_entries_of_its_first_run() {
+    let mut cluster = Cluster::start(1);
+    let client = cluster.client();
+    for number in 0..40 {
+        client
+            .put(format!("key-{number}"), format!("value {number}."))
+            .await
+            .expect("acknowledged");
+    }
+    // Once a second flush has begun, the first is complete.
+    let state = cluster.nodes[0].data_dir.join("state/1/data.mdb");
+    for value in ["first flush", "second flush"] {
+        client.put("flush", value).await.expect("acknowledged");
+        eventually(value, async || {
+            let mut start = Vec::new();
+            let file = std::fs::File::open(&state).expect("a state");
+            file.take(256 << 10).read_to_end(&mut start).expect("readable");
+            start.windows(value.len()).any(|it| it == value.as_bytes())
+        })
+        .await;
+    }
+    cluster.nodes[0].kill();
+    assert!(flip_in_log(&cluster.nodes[0].data_dir, "value 10."));
+    cluster.nodes[0].restart();
+    assert_eq!(metric(&cluster.nodes[0], LOG_DAMAGE), 1.0);
+    for number in 0..40 {
+        let found = client.get(format!("key-{number}")).await.expect("read").expect("it exists");
+        assert_eq!(found.value, format!("value {number}."));
+    }
+}
+
+/// Every member stops after its next write, before it acknowledges it. Only the first sector of
+/// that write is kept.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+async fn a_write_that_is_torn_on_every_member_loses_nothing() {
+    for members in [1, 3] {
+        let mut cluster = Cluster::new(members);
+        let directories = (0..members).map(|index| cluster.directory().join(index.to_string()));
+        let holds: Vec<_> = directories.map(|it| FailpointHolds::new(&it)).collect();
+        cluster.nodes.iter_mut().zip(&holds).for_each(|(node, holds)| holds.attach(node));
+        cluster.start_all();
+        let client = cluster.client();
+        client.put("key", "acknowledged").await.expect("acknowledged");
+        cluster.wait_converged().await;
+        holds.iter().for_each(|holds| holds.hold("log.before_commit"));
+        let put = tokio::spawn(async move { client.put("torn", vec![7; 2_000]).await });
+        let mut segments = Vec::new();
+        for (node, holds) in cluster.nodes.iter().zip(&holds) {
+            holds.wait_reached("log.before_commit").await;
+            let path = node.data_dir.join("log/segment.0000000001");
+            segments.push((std::fs::read(&path).expect("readable"), path));
+            holds.hold("log.after_commit");
+            holds.release("log.before_commit");
+            holds.wait_reached("log.after_commit").await;
+        }
+        put.abort();
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        for (mut old, path) in segments {
+            let new = std::fs::read(&path).expect("readable");
+            let changed = old.chunks_mut(512).zip(new.chunks(512)).find(|(old, new)| old != new);
+            let (sector, written) = changed.expect("a write");
+            sector.copy_from_slice(written);
+            std::fs::write(path, old).expect("writable");
+        }
+        holds.iter().for_each(|holds| holds.release("log.after_commit"));
+        cluster.start_all();
+        assert!(cluster.client().get("key").await.expect("read").is_some());
+        cluster.client().put("after", "value").await.expect("acknowledged");
+        for node in &cluster.nodes {
+            node.wait_logged("clearing the log after its last complete record").await;
+            assert_eq!(metric(node, LOG_DAMAGE), 0.0);
+        }
     }
 }
 
@@ -251,7 +321,6 @@ async fn a_new_single_node_without_its_journal_refuses_to_start() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_log_is_corrupt_rebuilds_it_after_its_state() {
     let mut cluster = Cluster::start(3);
-    wait_for_segments(&cluster).await;
     cluster.client().put("before", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
@@ -267,6 +336,7 @@ async fn a_member_whose_log_is_corrupt_rebuilds_it_after_its_state() {
     cluster.client().put("meanwhile", "value").await.expect("acknowledged");
     cluster.nodes[follower].restart();
     assert!(cluster.nodes[follower].log().contains("is rebuilt after the state"));
+    assert_eq!(metric(&cluster.nodes[follower], LOG_DAMAGE), 1.0);
     cluster.wait_converged().await;
     // The follower votes and counts toward the quorum again.
     cluster.nodes[leader].kill();

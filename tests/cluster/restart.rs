@@ -94,7 +94,6 @@ fn a_directory_in_use_is_refused_and_its_node_keeps_running() {
 #[tokio::test]
 async fn a_corrupt_log_is_reported_and_refused() {
     let mut cluster = Cluster::start(1);
-    crate::cluster::lost_entries::wait_for_segments(&cluster).await;
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());
     for path in crate::cluster::lost_entries::log_files(&node.data_dir, "control") {

@@ -45,6 +45,7 @@ const SUBMODULES: &[(&str, &[&str])] = &[(
         "migrate",
         "contents",
         "detached",
+        "unused",
         "salvage",
         "sole_member",
         "archive",

@@ -33,7 +33,7 @@ fn a_kill_before_the_commit_leaves_the_old_files_unchanged() {
 #[cfg(debug_assertions)]
 #[test]
 fn a_migration_that_is_killed_after_the_commit_is_completed() {
-    let files = (1..=4).map(|file| format!("file_moved:{file}"));
+    let files = (1..=6).map(|file| format!("file_moved:{file}"));
     for point in files.chain(["before_cleanup".into()]) {
         let mut site = UnpackedFixture::unpack("8844516-killed");
         kill_at(&mut site, &point);

@@ -5,6 +5,7 @@
 
 mod authentication;
 mod clusters;
+mod conversion;
 mod directories;
 mod expected;
 mod failures;

@@ -3,7 +3,6 @@
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::{Duration, Instant};
 
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::storage::{LogOptions, LogStore, StorageHooks};
@@ -12,7 +11,7 @@ use futures_util::StreamExt;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::storage_log::support::{
-    DATABASE, EVERY_KIND, SMALL, append, entries, entry, indexes, log_id, open, open_with_hooks,
+    EVERY_KIND, SMALL, append, crash_image, entries, entry, indexes, log_id, open, open_with_hooks,
     read, start_append,
 };
 
@@ -45,20 +44,15 @@ impl StorageHooks for Gate {
     }
 }
 
-/// Counts commits and checkpoints.
+/// Counts commits.
 #[derive(Default)]
 struct Counters {
     commits: AtomicUsize,
-    checkpoints: AtomicUsize,
 }
 
 impl StorageHooks for Counters {
     fn log_committed(&self, _entries: usize, _bytes: usize, _seconds: f64) {
         self.commits.fetch_add(1, Ordering::SeqCst);
-    }
-
-    fn log_checkpointed(&self, _entries: usize, _seconds: f64) {
-        self.checkpoints.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -118,63 +112,20 @@ async fn entries_and_the_vote_survive_a_reopen() {
 }
 
 #[tokio::test]
-async fn a_busy_log_checkpoints_before_a_journal_segment_is_full() {
-    let directory = tempfile::tempdir().unwrap();
-    let options = LogOptions {
-        journal_segment_bytes: 32 << 20,
-        checkpoint_when_idle_for: Duration::from_secs(3600),
-        ..DATABASE
-    };
-    let counters = Arc::new(Counters::default());
-    let (log, _watch) = open_with_hooks(directory.path(), options, counters.clone()).unwrap();
-    let mut end = 0;
-    while counters.checkpoints.load(Ordering::SeqCst) < 3 {
-        assert!(end < 8_000, "no checkpoint before the segment was full");
-        append(&log, entries(1, end..end + 1)).await.unwrap();
-        end += 1;
-    }
-    drop(log);
-    let (log, _watch) = open(directory.path(), options).unwrap();
-    assert_eq!(read(&log, 0..end).await.unwrap(), entries(1, 0..end));
-}
-
-#[tokio::test]
-async fn writes_with_pauses_between_them_share_checkpoints() {
-    let directory = tempfile::tempdir().unwrap();
-    let counters = Arc::new(Counters::default());
-    let (began, idle) = (Instant::now(), DATABASE.checkpoint_when_idle_for);
-    let (log, _watch) = open_with_hooks(directory.path(), DATABASE, counters.clone()).unwrap();
-    for index in 0..12 {
-        append(&log, entries(1, [index])).await.unwrap();
-        tokio::time::sleep(idle * 2).await;
-    }
-    wait_for_stats(&log, |stats| stats.disk_entries == 12).await;
-    let checkpoints = counters.checkpoints.load(Ordering::SeqCst) as u32;
-    assert!(idle * 10 * checkpoints <= began.elapsed(), "{checkpoints} checkpoints");
-}
-
-#[tokio::test]
 async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledged() {
-    let (directory, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let never = Duration::from_secs(3600);
-    let options =
-        LogOptions { checkpoint_when_idle_for: never, segment_bytes: 0, ..LogOptions::default() };
+    let (directory, options) = (tempfile::tempdir().unwrap(), LogOptions::default());
     let (log, _watch) = open(directory.path(), options).unwrap();
-    let journal = || fs::read(directory.path().join("log/journal.0")).unwrap();
-    let written = [entry(1, 0, 100), entry(1, 1, 600 << 10), entry(1, 2, 400 << 10)];
-    for (entry, blocks) in written.iter().zip([1, 1, 102]) {
-        let before = journal();
+    let segment = || fs::read(directory.path().join("log/segment.0000000001")).unwrap();
+    let written = [entry(1, 0, 100), entry(1, 1, 600 << 10), entry(1, 2, 300 << 10)];
+    for (entry, blocks) in written.iter().zip([1, 156, 78]) {
+        let before = segment();
         append(&log, vec![entry.clone()]).await.unwrap();
-        let after = journal();
+        let after = segment();
         let changed = after.chunks(4096).zip(before.chunks(4096)).filter(|(new, old)| new != old);
         assert_eq!(changed.count(), blocks, "entry {}", entry.log_id.index);
     }
 
-    // A copy of an open log's files is a crash image.
-    drop(open(copy.path(), options).unwrap());
-    for file in fs::read_dir(directory.path().join("log")).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), copy.path().join("log").join(file.file_name())).unwrap();
-    }
+    let copy = crash_image(directory.path());
     let (recovered, _watch) = open(copy.path(), options).unwrap();
     assert!(read(&recovered, 0..9).await.unwrap() == written);
     assert_eq!(recovered.lost(), None);
@@ -213,47 +164,30 @@ async fn purging_beyond_the_end_removes_all_earlier_entries() {
 }
 
 #[tokio::test]
-async fn purged_entries_leave_the_disk_in_bounded_steps() {
-    let directory = tempfile::tempdir().unwrap();
-    let counters = Arc::new(Counters::default());
-    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, counters.clone()).unwrap();
-    append(&log, entries(1, 0..500)).await.unwrap();
-    wait_for_stats(&log, |stats| stats.disk_entries == 500).await;
-    let before = counters.checkpoints.load(Ordering::SeqCst);
-    log.purge(log_id(1, 399)).await.unwrap();
-    wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
-    let commits = counters.checkpoints.load(Ordering::SeqCst) - before;
-    assert!(commits >= 400 / DATABASE.purge_entries_per_commit as usize - 1, "{commits} commits");
-}
-
-#[tokio::test]
-async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
-    let directory = tempfile::tempdir().unwrap();
-    let (gate, arrivals, resume) = Gate::new();
-    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, gate).unwrap();
-    append(&log, entries(1, 0..100)).await.unwrap();
+async fn batches_are_bounded_and_an_append_is_acknowledged_after_its_last_batch() {
+    let (directory, (gate, arrivals, resume)) = (tempfile::tempdir().unwrap(), Gate::new());
+    let options =
+        LogOptions { batch_bytes_max: 35_000, tail_bytes_max: 0, segment_bytes: 1 << 20, ..SMALL };
+    let (mut log, _watch) = open_with_hooks(directory.path(), options, gate.clone()).unwrap();
+    let written: Vec<_> = (0..12).map(|index| entry(1, index, 10_000)).collect();
+    let mut large = start_append(&log, written[..7].to_vec()).await.unwrap();
     arrivals.recv().unwrap();
-    resume.send(()).unwrap();
-    wait_for_stats(&log, |stats| stats.disk_entries == 100).await;
-
-    // The writer pauses once the purge is in the journal, and resumes only after shutdown has
-    // begun.
-    log.purge(log_id(1, 79)).await.unwrap();
-    arrivals.recv().unwrap();
-    let closing = log.clone();
-    let closed = std::thread::spawn(move || closing.shutdown());
-    while log.save_committed(Some(log_id(1, 99))).await.is_ok() {
-        tokio::task::yield_now().await;
+    for entry in &written[7..] {
+        drop(start_append(&log, vec![entry.clone()]).await.unwrap());
     }
-    drop(arrivals);
+    log.save_committed(Some(log_id(1, 11))).await.unwrap();
     resume.send(()).unwrap();
-    closed.join().unwrap();
-    assert_eq!(log.stats().unwrap().disk_entries, 84, "the shutdown does not wait for the rest");
-    assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
-    drop(log);
-    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
-    wait_for_stats(&log, |stats| stats.disk_entries == 20).await;
-    assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
+    arrivals.recv().unwrap();
+    assert!(futures_util::FutureExt::now_or_never(&mut large).is_none(), "acknowledged early");
+    assert!(read(&log, 0..99).await.unwrap() == written);
+    let crashed = crash_image(directory.path());
+    drop((arrivals, resume));
+    large.await.unwrap().unwrap();
+    log.shutdown();
+    assert_eq!(*gate.commits.lock().unwrap(), [3; 4]);
+    let (mut log, _watch) = open(crashed.path(), options).unwrap();
+    assert!(read(&log, 0..99).await.unwrap() == written[..6]);
+    assert_eq!((log.read_committed().await.unwrap(), log.lost()), (None, None));
 }
 
 #[tokio::test]

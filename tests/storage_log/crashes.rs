@@ -15,7 +15,7 @@ use chainfire::storage::{LogOptions, LogStore};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::storage_log::support::{
-    DATABASE, SMALL, append, entries, entry, indexes, log_id, open, read, start_append,
+    SMALL, append, entries, entry, indexes, log_id, open, open_as_is, read, start_append,
 };
 
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";
@@ -38,7 +38,7 @@ fn report(line: &str) {
 #[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
-    let (mut log, mut watch) = open(Path::new(&directory), DATABASE).unwrap();
+    let (mut log, mut watch) = open_as_is(Path::new(&directory), SMALL);
     match std::env::var(SCENARIO).unwrap().as_str() {
         "append" => append_forever(&log, next_index(&log).await).await,
         "vote" => {
@@ -55,13 +55,10 @@ async fn as_a_child() {
             append_forever(&log, 21).await;
         }
         "purge" => {
-            append(&log, entries(1, 0..200)).await.unwrap();
+            append(&log, (0..150).map(|index| entry(1, index, 2_000)).collect()).await.unwrap();
+            append(&log, entries(1, 150..200)).await.unwrap();
             report("acknowledged 199");
-            // A purge may delete up to twice as many entries as its transaction appends. Wait for
-            // the checkpoint, so that this purge takes several steps.
-            wait_for_disk_entries(&log, 200).await;
             log.purge(log_id(1, 149)).await.unwrap();
-            wait_for_disk_entries(&log, 50).await;
             append_forever(&log, 200).await;
         }
         "cycle" => {
@@ -70,7 +67,6 @@ async fn as_a_child() {
                 report(&format!("acknowledged {index}"));
                 if let Some(purged) = index.checked_sub(8) {
                     log.purge(log_id(1, purged)).await.unwrap();
-                    log.convert().unwrap();
                 }
             }
         }
@@ -95,13 +91,6 @@ async fn as_a_child() {
 async fn next_index(log: &LogStore) -> u64 {
     let last = log.clone().get_log_state().await.unwrap().last_log_id;
     last.map_or(0, |last| last.index + 1)
-}
-
-/// Waits until the LMDB tables hold exactly `entries` entries.
-async fn wait_for_disk_entries(log: &LogStore, entries: u64) {
-    while log.stats().unwrap().disk_entries != entries {
-        tokio::task::yield_now().await;
-    }
 }
 
 /// Appends batches of [`BATCH`] entries forever, with four batches in flight.
@@ -195,13 +184,16 @@ fn crash(scenario: &str, crash_point: &str, directory: &Path) -> (LogStore, Opti
     let mut run = ChildProcess::start(scenario, directory, Some(crash_point), None);
     run.until("crash point ");
     let acknowledged = run.kill();
-    (open(directory, DATABASE).unwrap().0, acknowledged)
+    (open(directory, SMALL).unwrap().0, acknowledged)
 }
 
 /// A directory with an empty log, whose format the child keeps.
-fn new_log(options: LogOptions) -> tempfile::TempDir {
+fn new_log(is_stamped: bool) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    drop(open(directory.path(), options).unwrap());
+    let (log, _watch) = open_as_is(directory.path(), SMALL);
+    if is_stamped {
+        log.use_newest_format().unwrap();
+    }
     directory
 }
 
@@ -231,9 +223,9 @@ async fn assert_writable(log: &LogStore) {
 
 #[tokio::test]
 async fn a_kill_before_a_commit_loses_the_whole_batch() {
-    for options in [SMALL, DATABASE] {
+    for is_stamped in [false, true] {
         for nth in [1, 2, 5] {
-            let directory = new_log(options);
+            let directory = new_log(is_stamped);
             let point = format!("log.before_commit:{nth}");
             let (log, acknowledged) = crash("append", &point, directory.path());
             let found = verified_entries(&log).await.len() as u64;
@@ -253,9 +245,9 @@ async fn a_kill_before_a_commit_loses_the_whole_batch() {
 
 #[tokio::test]
 async fn a_kill_after_a_commit_keeps_the_whole_batch() {
-    for options in [SMALL, DATABASE] {
+    for is_stamped in [false, true] {
         for nth in [1, 2, 5] {
-            let directory = new_log(options);
+            let directory = new_log(is_stamped);
             let point = format!("log.after_commit:{nth}");
             let (log, acknowledged) = crash("append", &point, directory.path());
             let found = verified_entries(&log).await.len() as u64;
@@ -267,22 +259,13 @@ async fn a_kill_after_a_commit_keeps_the_whole_batch() {
     }
 }
 
-/// During a checkpoint, every acknowledged entry is in the journal or in the tables.
 #[tokio::test]
-async fn a_kill_during_a_checkpoint_loses_nothing_acknowledged() {
-    for point in ["log.before_checkpoint", "log.after_checkpoint"] {
-        for nth in [1, 2, 5] {
-            let directory = tempfile::tempdir().unwrap();
-            let (log, acknowledged) = crash("append", &format!("{point}:{nth}"), directory.path());
-            let found = verified_entries(&log).await.len() as u64;
-            let acknowledged = acknowledged.expect("a checkpoint follows an acknowledgement") + 1;
-            assert!(
-                found >= acknowledged,
-                "{found} of {acknowledged} acknowledged entries survived"
-            );
-            assert_eq!(found % BATCH, 0, "appends are atomic");
-            assert_writable(&log).await;
-        }
+async fn a_kill_while_a_log_is_created_leaves_an_empty_log() {
+    for point in ["log.create", "log.create:2", "log.create:3", "log.control", "log.control:2"] {
+        let directory = tempfile::tempdir().unwrap();
+        let (log, _) = crash("append", point, directory.path());
+        assert_eq!((next_index(&log).await, log.lost()), (0, None), "{point}");
+        assert_writable(&log).await;
     }
 }
 
@@ -301,11 +284,11 @@ async fn a_kill_while_saving_a_vote_keeps_the_previous_vote() {
 
 #[tokio::test]
 async fn a_truncation_is_atomic_across_a_kill() {
-    for options in [SMALL, DATABASE] {
+    for is_stamped in [false, true] {
         for (point, expected) in
             [("log.truncate", 50), ("log.before_commit:2", 50), ("log.after_commit:2", 21)]
         {
-            let directory = new_log(options);
+            let directory = new_log(is_stamped);
             let (log, acknowledged) = crash("truncate", point, directory.path());
             assert_eq!(acknowledged, Some(49));
             assert_eq!(verified_entries(&log).await.len(), expected, "{point}");
@@ -316,7 +299,7 @@ async fn a_truncation_is_atomic_across_a_kill() {
 
 #[tokio::test]
 async fn a_kill_during_a_purge_keeps_later_entries_and_the_purge_resumes() {
-    for point in ["log.purge", "log.purge:2", "log.purge:4"] {
+    for point in ["log.recycle", "log.recycle:2", "log.recycle:4"] {
         let directory = tempfile::tempdir().unwrap();
         let (log, acknowledged) = crash("purge", point, directory.path());
         let found = verified_entries(&log).await;
@@ -335,8 +318,8 @@ async fn a_kill_during_a_purge_keeps_later_entries_and_the_purge_resumes() {
 /// Kills the child repeatedly in the same directory, without a crash point.
 #[tokio::test]
 async fn a_kill_at_any_moment_loses_nothing_acknowledged() {
-    for options in [SMALL, DATABASE] {
-        let directory = new_log(options);
+    for is_stamped in [false, true] {
+        let directory = new_log(is_stamped);
         let mut entries_before = 0;
         for acknowledgements in [1, 7, 2, 31, 12, 3, 19, 5] {
             let mut run = ChildProcess::start("append", directory.path(), None, None);
@@ -344,7 +327,7 @@ async fn a_kill_at_any_moment_loses_nothing_acknowledged() {
                 run.until("acknowledged");
             }
             let acknowledged = run.kill().unwrap() + 1;
-            let (log, watch) = open(directory.path(), DATABASE).unwrap();
+            let (log, watch) = open_as_is(directory.path(), SMALL);
             let found = verified_entries(&log).await.len() as u64;
             assert!(
                 found >= acknowledged,
@@ -362,9 +345,10 @@ async fn a_kill_at_any_moment_loses_nothing_acknowledged() {
 
 #[tokio::test]
 async fn a_full_disk_is_a_fatal_error_and_loses_nothing_acknowledged() {
-    // The limits fall both on page boundaries and inside a run of pages.
-    for file_blocks_max in [2048, 2052, 2060, 2072] {
+    // The limits fall both on the boundaries of blocks and inside them, which tears the write.
+    for file_blocks_max in [448, 452, 457, 472] {
         let directory = tempfile::tempdir().unwrap();
+        drop(open(directory.path(), LogOptions { segment_bytes: 256 << 10, ..SMALL }).unwrap());
         let mut run = ChildProcess::start("fill", directory.path(), None, Some(file_blocks_max));
         let failed = run.until("failed ");
         assert!(failed.contains("no space left on the disk of "), "{failed}");
@@ -377,17 +361,18 @@ async fn a_full_disk_is_a_fatal_error_and_loses_nothing_acknowledged() {
         let acknowledged = run.kill().unwrap();
         assert!(acknowledged > 50, "{acknowledged}");
 
-        let (log, watch) = open(directory.path(), DATABASE).unwrap();
+        let (log, watch) = open_as_is(directory.path(), SMALL);
         let found = verified_entries(&log).await;
         assert!(found.last().unwrap().log_id.index >= acknowledged);
+        assert_eq!(log.lost(), None);
         assert_writable(&log).await;
         assert!(watch.current().is_none());
     }
 }
 
 #[tokio::test]
-async fn a_kill_during_conversion_or_segment_creation_or_recycling_loses_nothing() {
-    let of_segments = [
+async fn a_kill_during_segment_creation_or_recycling_loses_nothing() {
+    let points = [
         "between_segments",
         "segment_created",
         "recycle",
@@ -396,17 +381,14 @@ async fn a_kill_during_conversion_or_segment_creation_or_recycling_loses_nothing
         "control:3",
         "control:4",
     ];
-    let of_conversion =
-        ["copied", "segment_created", "between_segments", "before_conversion", "after_conversion"];
-    for (options, points) in [(SMALL, &of_segments[..]), (DATABASE, &of_conversion)] {
+    for is_stamped in [false, true] {
         for point in points {
-            let directory = new_log(options);
+            let directory = new_log(is_stamped);
             let (log, acknowledged) = crash("cycle", &format!("log.{point}"), directory.path());
             let found = verified_entries(&log).await;
             assert!(found.last().map(|it| it.log_id.index) >= acknowledged, "{point}");
             assert!(found.len() as u64 >= acknowledged.unwrap_or(0).min(8), "{point}");
             assert_eq!(log.lost(), None, "{point}");
-            assert_eq!(log.is_converted(), options == SMALL || *point == "after_conversion");
             drop(log);
             let (log, _watch) = open(directory.path(), SMALL).unwrap();
             assert!(verified_entries(&log).await == found, "{point}");
@@ -417,7 +399,7 @@ async fn a_kill_during_conversion_or_segment_creation_or_recycling_loses_nothing
 
 #[tokio::test]
 async fn an_interrupted_repair_of_unused_blocks_reports_no_loss() {
-    let directory = new_log(SMALL);
+    let directory = new_log(true);
     std::fs::write(directory.path().join("log/segment.0000000001"), []).unwrap();
     let (log, _) = crash("append", "log.repair", directory.path());
     assert_eq!(log.lost(), None);

@@ -8,7 +8,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 
-use crate::storage_log::support::{SMALL, entry, log_id, open, start_append};
+use crate::storage_log::support::{SMALL, entry, log_id, open_as_is, start_append};
 
 #[derive(Clone, Debug)]
 enum Action {
@@ -36,8 +36,8 @@ enum Action {
         count: u64,
     },
     Reopen,
-    /// Start the conversion to segments, without waiting for it.
-    Convert,
+    /// Switch to stamped records.
+    RaiseFormat,
 }
 
 fn any_action() -> impl Strategy<Value = Action> {
@@ -52,7 +52,7 @@ fn any_action() -> impl Strategy<Value = Action> {
         1 => (0..9u64).prop_map(|term| Action::Vote { term }),
         5 => (0..300u64, 0..100u64).prop_map(|(from, count)| Action::Read { from, count }),
         1 => Just(Action::Reopen),
-        1 => Just(Action::Convert),
+        1 => Just(Action::RaiseFormat),
     ]
 }
 
@@ -86,7 +86,7 @@ impl Model {
 
 async fn run(steps: Vec<Action>, options: LogOptions) -> Result<(), TestCaseError> {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), options).unwrap().0;
+    let mut log = open_as_is(directory.path(), options).0;
     let mut model = Model::default();
     let mut waiting = Vec::new();
     for step in steps {
@@ -133,10 +133,10 @@ async fn run(steps: Vec<Action>, options: LogOptions) -> Result<(), TestCaseErro
                 let from = model.first_index().saturating_sub(20) + from;
                 check_reads(&log, &model, from, from + count).await?;
             }
-            Action::Convert => log.convert().unwrap(),
+            Action::RaiseFormat => log.use_newest_format().unwrap(),
             Action::Reopen => {
                 drop(log);
-                log = open(directory.path(), options).unwrap().0;
+                log = open_as_is(directory.path(), options).0;
             }
         }
         check_ends(&mut log, &model).await?;
@@ -146,7 +146,7 @@ async fn run(steps: Vec<Action>, options: LogOptions) -> Result<(), TestCaseErro
         flushed.await.unwrap().unwrap();
     }
     drop(log);
-    log = open(directory.path(), options).unwrap().0;
+    log = open_as_is(directory.path(), options).0;
     check_ends(&mut log, &model).await?;
     check_reads(&log, &model, 0, u64::MAX).await
 }
@@ -186,8 +186,10 @@ proptest! {
         steps in prop::collection::vec(any_action(), 1..40),
         tail_bytes_max in prop_oneof![Just(0usize), Just(4_000), Just(1 << 20)],
         segment_bytes in prop_oneof![Just(0usize), Just(16 << 10)],
+        batch_bytes_max in prop_oneof![Just(3_000usize), Just(1 << 20)],
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(run(steps, LogOptions { tail_bytes_max, segment_bytes, ..SMALL }))?;
+        let options = LogOptions { tail_bytes_max, segment_bytes, batch_bytes_max, ..SMALL };
+        runtime.block_on(run(steps, options))?;
     }
 }

@@ -1,4 +1,4 @@
-//! Log format 3: segment reuse, power loss, and corruption of every block and file.
+//! Segment reuse, power loss, and corruption of every block and file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,13 +11,16 @@ use chainfire::storage::{FatalSink, LogOptions, LogStore, NoHooks, StorageError}
 use chainfire::types::LogId;
 use chainfire::wait::wait_for;
 use openraft::storage::RaftLogStorage as _;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
 use crate::storage_log::support::{
-    DATABASE, SMALL, append, data_dir, entries, entry, log_id, open, read,
+    SMALL, append, data_dir, entries, entry, log_id, open, open_as_is, read,
 };
 
 const BLOCK: usize = 4_096;
+const SECTOR: usize = 512;
 const TINY: LogOptions = LogOptions { segment_bytes: 4 * BLOCK, tail_bytes_max: 0, ..SMALL };
 
 /// The files of a log.
@@ -62,7 +65,7 @@ impl Image {
     async fn recycled() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, _watch) = open(directory.path(), TINY).unwrap();
-        append(&log, vec![entry(1, 0, 18 * BLOCK)]).await.unwrap();
+        append(&log, vec![entry(1, 0, 19 * BLOCK)]).await.unwrap();
         log.purge(log_id(1, 0)).await.unwrap();
         drop(log);
         Self::of(directory.path())
@@ -77,6 +80,33 @@ impl Image {
 
     fn block(&mut self, (name, at): &(String, usize)) -> &mut [u8] {
         &mut self.0.get_mut(name).unwrap()[*at..][..BLOCK]
+    }
+
+    /// Returns the sectors that differ in the segments that both images have.
+    fn changed_sectors(&self, other: &Self) -> Vec<(String, usize)> {
+        let mut changed = Vec::new();
+        for (name, ours) in self.0.iter().filter(|(name, _)| name.starts_with("segment")) {
+            let Some(theirs) = other.0.get(name) else { continue };
+            let differs = |at: &usize| ours[*at..][..SECTOR] != theirs[*at..][..SECTOR];
+            changed.extend(
+                (0..ours.len()).step_by(SECTOR).filter(differs).map(|at| (name.clone(), at)),
+            );
+        }
+        changed
+    }
+
+    /// Takes some but not all of the changed sectors from `other`, and the segments that only it has.
+    fn torn(mut self, other: &Self, random: &mut StdRng) -> Self {
+        let mut sectors = self.changed_sectors(other);
+        if !sectors.is_empty() {
+            sectors.swap_remove(random.random_range(0..sectors.len()));
+        }
+        let share = [0.15, 0.5, 1.0][random.random_range(0..3)];
+        for (name, at) in sectors.into_iter().filter(|_| random.random_bool(share)) {
+            let sector = &other.0[&name][at..at + SECTOR];
+            self.0.get_mut(&name).unwrap()[at..at + SECTOR].copy_from_slice(sector);
+        }
+        Self(other.0.clone().into_iter().chain(self.0).collect())
     }
 
     fn flip_entry(&mut self, term: u64, index: u64) {
@@ -261,7 +291,7 @@ async fn the_scrub_finds_damage_to_an_entry_that_is_still_in_memory() {
     fs::write(directory.path().join("log/segment.0000000001"), vec![0; SMALL.segment_bytes])
         .unwrap();
     let message = log.reader().verify_all(&|_| true).unwrap_err().to_string();
-    assert!(message.contains("block 1 of segment.0000000001 is damaged"), "{message}");
+    assert!(message.contains("block 0 of segment.0000000001 is damaged"), "{message}");
     assert_eq!(watch.current().unwrap().to_string(), message);
 }
 
@@ -338,38 +368,120 @@ async fn a_disk_without_space_for_a_segment_fails_only_the_write_that_needs_it()
     append(&log, vec![entry(1, 1, SMALL.segment_bytes)]).await.unwrap();
 }
 
+/// Each round opens what the last power cut left, purges, and tears the next record. The log
+/// changes to stamped records halfway. Payloads of zeros and repeated attempts make the old and the
+/// new contents of a sector as similar as they can be.
 #[tokio::test]
-async fn a_large_log_is_converted_while_it_is_appended_truncated_and_purged() {
-    let directory = tempfile::tempdir().unwrap();
-    let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
-    let mut expected: Vec<_> = (0..140).map(|index| entry(1, index, 100_000)).collect();
-    append(&log, expected.clone()).await.unwrap();
-    log.save_committed(Some(log_id(1, 50))).await.unwrap();
-    drop(log);
-    let (sink, hooks) = (FatalSink::channel().0, Arc::new(NoHooks));
-    let mut log = LogStore::open(
-        &data_dir(directory.path()).unwrap(),
-        LogOptions { segment_bytes: 1 << 20, ..SMALL },
-        sink,
-        hooks,
-    )
-    .unwrap();
-    log.convert().unwrap();
-    for term in 2.. {
-        log.truncate_after(Some(log_id(1, 138))).await.unwrap();
-        expected[139] = entry(term, 139, 100_000);
-        append(&log, expected[139..].to_vec()).await.unwrap();
-        log.purge(log_id(1, term.min(9))).await.unwrap();
-        if log.is_converted() && term >= 9 {
-            break;
+async fn repeated_power_cuts_may_persist_any_sectors_of_a_record_or_of_a_recovery() {
+    let (mut random, mut image) = (StdRng::seed_from_u64(512), Image(BTreeMap::new()));
+    let (mut kept, mut next, mut reused) = (Vec::new(), 0, 0);
+    for round in 0..80 {
+        let directory = image.restore();
+        let reopen = || match round {
+            ..30 => open_as_is(directory.path(), TINY).0,
+            _ => open(directory.path(), TINY).unwrap().0,
+        };
+        let mut log = reopen();
+        assert!((read(&log, 0..999).await.unwrap(), log.lost()) == (kept.clone(), None), "{round}");
+        if round == 0 || random.random_bool(0.5) {
+            append(&log, vec![zeros(next, random.random_range(16 * BLOCK..24 * BLOCK))])
+                .await
+                .unwrap();
+            log.purge(log_id(1, next)).await.unwrap();
+            // This moves the end past the new segments, into a reused one.
+            (kept, next) = (vec![zeros(next + 1, 7 * BLOCK)], next + 2);
+            append(&log, kept.clone()).await.unwrap();
+        }
+        drop(log);
+        let log = reopen();
+        let before = Image::of(directory.path());
+        append(&log, vec![zeros(next, [100, 3_000, 9_000][round % 3])]).await.unwrap();
+        drop(log);
+        let after = Image::of(directory.path());
+        let overwritten = before.changed_sectors(&after);
+        reused += overwritten
+            .iter()
+            .filter(|(name, at)| before.0[name][at + 4..][..4] == *b"CFJ3")
+            .count();
+        image = before.torn(&after, &mut random);
+        if random.random_bool(0.5) {
+            // The power fails again while recovery clears the record, with the log marked closed.
+            let directory = image.restore();
+            drop(open_as_is(directory.path(), TINY));
+            let recovered = Image::of(directory.path());
+            image.0.retain(|name, _| recovered.0.contains_key(name));
+            image = recovered.torn(&image, &mut random);
         }
     }
+    assert!(reused > 5, "only {reused} torn blocks were in reused segments");
+}
+
+fn zeros(index: u64, bytes: usize) -> RaftEntry {
+    let payload = chainfire::consensus::EncodedCommands(vec![0; bytes].into());
+    RaftEntry { log_id: log_id(1, index), payload: openraft::EntryPayload::Normal(payload) }
+}
+
+#[tokio::test]
+async fn damage_to_any_sector_of_the_last_record_is_not_mistaken_for_a_torn_write() {
+    for is_stamped in [false, true] {
+        let directory = Image::recycled().await.restore();
+        let (log, _watch) = open_as_is(directory.path(), TINY);
+        if is_stamped {
+            log.use_newest_format().unwrap();
+        }
+        let before = Image::of(directory.path());
+        append(&log, vec![zeros(1, 3_000)]).await.unwrap();
+        let killed = Image::of(directory.path());
+        let sectors = before.changed_sectors(&killed);
+        assert_eq!(sectors.len(), 8);
+        let faults: [fn(&mut [u8]); 4] =
+            [|it| it[16] ^= 16, |it| it[500] ^= 16, |it| it[511] ^= 1, |it| it.fill(0)];
+        for (name, at) in sectors {
+            for fault in faults {
+                let mut image = killed.clone();
+                fault(&mut image.0.get_mut(&name).unwrap()[at..at + SECTOR]);
+                assert!(image == killed || image.recover(None).await == (vec![], Some(None)));
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_log_keeps_the_format_of_release_0_4_until_it_is_raised() {
+    let directory = tempfile::tempdir().unwrap();
+    for (index, expected) in (0..).zip([(2, 0), (2, 0), (3, 1), (3, 2)]) {
+        let (log, _watch) = open_as_is(directory.path(), SMALL);
+        if index == 2 {
+            log.use_newest_format().unwrap();
+        }
+        append(&log, entries(1, [index])).await.unwrap();
+        assert_eq!(read(&log, 0..9).await.unwrap(), entries(1, 0..=index));
+        drop(log);
+        let mut image = Image::of(directory.path());
+        let newer = image.blocks().iter().filter(|it| image.block(it)[4..8] != *b"CFJ2").count();
+        let format = fs::read_to_string(directory.path().join("FORMAT")).unwrap();
+        assert_eq!((format.split(' ').nth(3).unwrap().parse::<u32>().unwrap(), newer), expected);
+    }
+}
+
+#[tokio::test]
+async fn unused_blocks_of_release_0_4_get_stamps_before_they_are_overwritten() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open_as_is(directory.path(), TINY));
+    let mut image = Image::of(directory.path());
+    for place in image.blocks().iter().filter(|place| place.0.starts_with("segment")) {
+        let block = image.block(place);
+        block[48..].fill(0);
+        let checksum = crc32fast::hash(&block[4..]);
+        block[..4].copy_from_slice(&checksum.to_le_bytes());
+    }
+    let directory = image.restore();
+    let (log, _watch) = open_as_is(directory.path(), TINY);
+    let mut torn = Image::of(directory.path());
+    append(&log, vec![entry(1, 1, 3_000)]).await.unwrap();
     drop(log);
-    let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
-    assert!(read(&log, 0..999).await.unwrap() == expected[10..]);
-    assert_eq!((log.read_committed().await.unwrap(), log.lost()), (Some(log_id(1, 50)), None));
-    let kinds: BTreeSet<_> =
-        Image::of(directory.path()).0.into_keys().map(|name| name[..4].to_owned()).collect();
-    assert!(kinds.iter().eq(["cont", "segm", "vote"]), "{kinds:?}");
-    assert!(fs::read_to_string(directory.path().join("FORMAT")).unwrap().contains("format 2"));
+    let first = ("segment.0000000001".to_owned(), 0);
+    torn.block(&first)[..SECTOR]
+        .copy_from_slice(&Image::of(directory.path()).block(&first)[..SECTOR]);
+    assert_eq!(open_as_is(torn.restore().path(), TINY).0.lost(), None);
 }

@@ -20,7 +20,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
         let (sink, _watch) = FatalSink::channel();
         let log =
             LogStore::open(&directory, ALL_FROM_DISK, sink.clone(), Arc::new(NoHooks)).unwrap();
-        crate::storage_log::support::convert(&log);
+        log.use_newest_format().unwrap();
         let options = StateOptions {
             map_bytes: 64 << 20,
             // The suite applies entries of any index.

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chainfire::consensus::{EncodedCommands, RaftEntry, RaftLogId, TypeConfig};
 use chainfire::storage::{
@@ -11,7 +10,6 @@ use chainfire::storage::{
     StorageHooks,
 };
 use chainfire::types::ClusterId;
-use chainfire::wait::wait_for;
 use openraft::EntryPayload;
 use openraft::alias::OneshotReceiverOf;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
@@ -23,27 +21,17 @@ pub(crate) type Flushed = OneshotReceiverOf<TypeConfig, io::Result<()>>;
 /// Limits small enough for tests.
 pub(crate) const SMALL: LogOptions = LogOptions {
     segment_bytes: 64 << 10,
-    map_bytes: 256 << 20,
     tail_bytes_max: 64 << 10,
     queue_bytes_max: 1 << 20,
     read_bytes_max: 16 << 10,
-    journal_segment_bytes: 64 << 10,
-    checkpoint_bytes: 16 << 10,
-    checkpoint_when_idle_for: Duration::from_millis(5),
-    purge_entries_per_commit: 16,
+    batch_bytes_max: 1 << 20,
 };
 
-/// A log that stays in format 2.
-pub(crate) const DATABASE: LogOptions = LogOptions { segment_bytes: 0, ..SMALL };
+/// With and without the tail in memory.
+pub(crate) const EVERY_KIND: [LogOptions; 2] = [SMALL, ALL_FROM_DISK];
 
-/// Both formats, with and without the tail in memory.
-pub(crate) const EVERY_KIND: [LogOptions; 4] =
-    [SMALL, ALL_FROM_DISK, DATABASE, LogOptions { segment_bytes: 0, ..ALL_FROM_DISK }];
-
-/// Only unflushed entries stay in memory, and every commit bypasses the journal. Every read
-/// therefore comes from disk.
-pub(crate) const ALL_FROM_DISK: LogOptions =
-    LogOptions { tail_bytes_max: 0, journal_segment_bytes: 0, ..SMALL };
+/// Only unflushed entries stay in memory, so every read comes from disk.
+pub(crate) const ALL_FROM_DISK: LogOptions = LogOptions { tail_bytes_max: 0, ..SMALL };
 
 /// Opens the data directory `path`, creating it.
 pub(crate) fn data_dir(path: &Path) -> Result<DataDir, StorageError> {
@@ -73,16 +61,24 @@ pub(crate) fn open_with_hooks(
     let directory = data_dir(path)?;
     let (sink, watch) = FatalSink::channel();
     let log = LogStore::open(&directory, options, sink, hooks)?;
-    if options.segment_bytes > 0 {
-        convert(&log);
-    }
+    log.use_newest_format()?;
     Ok((log, watch))
 }
 
-/// Converts the log to segments.
-pub(crate) fn convert(log: &LogStore) {
-    log.convert().unwrap();
-    wait_for("the log is converted", || log.is_converted());
+/// Like [`open`], but keeps the log's format. A new log has the one that release 0.4 reads.
+pub(crate) fn open_as_is(path: &Path, options: LogOptions) -> (LogStore, FatalWatch) {
+    let (sink, watch) = FatalSink::channel();
+    (LogStore::open(&data_dir(path).unwrap(), options, sink, Arc::new(NoHooks)).unwrap(), watch)
+}
+
+/// Copies an open log that is at rest into a new data directory, as a crash would leave it.
+pub(crate) fn crash_image(path: &Path) -> tempfile::TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    let log = data_dir(copy.path()).unwrap().log_path();
+    for file in std::fs::read_dir(path.join("log")).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), log.join(file.file_name())).unwrap();
+    }
+    copy
 }
 
 /// Returns an openraft log ID.

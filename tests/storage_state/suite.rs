@@ -17,7 +17,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
         let path = TempDir::new().unwrap();
         let directory = data_dir(path.path()).unwrap();
         let (sink, _watch) = FatalSink::channel();
-        let log_options = LogOptions { map_bytes: 64 << 20, ..LogOptions::default() };
+        let log_options = LogOptions::default();
         let log = LogStore::open(&directory, log_options, sink.clone(), Arc::new(NoHooks)).unwrap();
         // The suite applies entries of any index.
         let options = StateOptions { consecutive_entries: false, ..eager_flush() };

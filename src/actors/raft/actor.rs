@@ -85,7 +85,7 @@ impl ChildActor for RaftActor {
         let limits = writes.clone();
         let unreplayable = move || limits.unreplayable_index();
         tasks.run_loop("log-purge", snapshots.clone().purge_log(config, unreplayable));
-        tasks.run_job("log-format", snapshots.clone().convert_log());
+        tasks.run_job("log-format", snapshots.clone().raise_log_format());
 
         tasks.run_loop("clock", clock.clone().keep_time());
         tasks.run_loop("state-comparison", integrity.clone().compare_states());

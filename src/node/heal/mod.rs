@@ -39,9 +39,10 @@ use crate::net::Listener;
 use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::runtime::blocking;
+use crate::storage::migrate::convert_log;
 use crate::storage::repair::{DistrustMark, PeerBook, least_index, replace_state};
 use crate::storage::state::{Loader, Prepared};
-use crate::storage::{DataDir, SnapshotHeader, StorageError};
+use crate::storage::{DataDir, NoHooks, SnapshotHeader, StorageError};
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, Distrust, MembershipStatus, NodeId};
 
@@ -126,6 +127,8 @@ async fn repair(
         tls: certificates.to_peers.clone(),
         ..PeerDialer::new(ours)
     });
+    let converted = directory.clone();
+    blocking(move || convert_log(&converted, &NoHooks)).await?;
     let least = least_index(&directory, &log_options(config)).await?;
 
     let loader = Loader::new(directory.clone(), config.storage.state_map_bytes);

@@ -10,10 +10,13 @@ use crate::storage::names::FORMAT;
 use crate::storage::{StorageError, durable_file};
 
 /// The newest layout of a data directory this release reads.
-pub const DATA_FORMAT_VERSION: u32 = 2;
+pub const DATA_FORMAT_VERSION: u32 = STAMPS_VERSION;
 
-/// The layout of a new directory, which earlier releases can open.
-const FIRST_VERSION: u32 = 1;
+/// The log may be in segments. A new directory has this version, which release 0.4 can open.
+pub(in crate::storage) const SEGMENTS_VERSION: u32 = 2;
+
+/// The log may have stamped records.
+pub(in crate::storage) const STAMPS_VERSION: u32 = 3;
 
 const PREFIX: &str = "chainfire data format ";
 
@@ -30,8 +33,13 @@ pub fn is_initialized(path: &Path) -> bool {
 /// # Errors
 /// A newer release wrote it, or the file is corrupt.
 pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
+    Ok(read(path)?.is_some())
+}
+
+/// Returns the version, or `None` if `path` is not a data directory. Fails as [`check`] does.
+pub(in crate::storage) fn read(path: &Path) -> Result<Option<u32>, StorageError> {
     let path = path.join(FORMAT);
-    let Some(contents) = durable_file::read(&path)? else { return Ok(false) };
+    let Some(contents) = durable_file::read(&path)? else { return Ok(None) };
     let what = "the format file";
     match parse_line(&contents) {
         None => {
@@ -41,19 +49,23 @@ pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
         Some(found) if found > DATA_FORMAT_VERSION => {
             Err(StorageError::NewerFormat { what, path, found, newest: DATA_FORMAT_VERSION })
         }
-        Some(_) => Ok(true),
+        found => Ok(found),
     }
 }
 
 /// Marks `path` as a data directory. Durable on return.
 pub(super) fn write(path: &Path) -> Result<(), StorageError> {
-    durable_file::replace(&path.join(FORMAT), line(FIRST_VERSION).as_bytes())
+    durable_file::replace(&path.join(FORMAT), line(SEGMENTS_VERSION).as_bytes())
 }
 
-/// Durably raises the version, so that earlier releases reject the directory. They would mistake a
-/// segmented log for corruption.
-pub(in crate::storage) fn raise(path: &Path) -> Result<(), StorageError> {
-    durable_file::replace(&path.join(FORMAT), line(DATA_FORMAT_VERSION).as_bytes())
+/// Durably raises the version to at least `version`, so that earlier releases reject the directory.
+/// They would mistake its log for corruption. Returns the resulting version.
+pub(in crate::storage) fn raise(path: &Path, version: u32) -> Result<u32, StorageError> {
+    let found = read(path)?.ok_or_else(|| StorageError::Missing { path: path.join(FORMAT) })?;
+    if found < version {
+        durable_file::replace(&path.join(FORMAT), line(version).as_bytes())?;
+    }
+    Ok(found.max(version))
 }
 
 /// Returns the contents of the file for a version.
@@ -83,9 +95,9 @@ mod tests {
     #[test]
     fn a_newer_format_names_both_versions() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join(FORMAT), line(3)).unwrap();
+        fs::write(directory.path().join(FORMAT), line(4)).unwrap();
         let message = refusal(directory.path());
-        assert!(message.contains("FORMAT has format 3, this release reads up to 2"), "{message}");
+        assert!(message.contains("FORMAT has format 4, this release reads up to 3"), "{message}");
     }
 
     #[test]
@@ -94,7 +106,7 @@ mod tests {
         write(directory.path()).unwrap();
         assert!(check(directory.path()).unwrap());
         let intact = fs::read(directory.path().join(FORMAT)).unwrap();
-        assert_eq!(intact, b"chainfire data format 1 e425f5aa\n");
+        assert_eq!(intact, b"chainfire data format 2 7d2ca410\n");
         for bit in 0..intact.len() * 8 {
             let mut flipped = intact.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

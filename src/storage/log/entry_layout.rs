@@ -1,11 +1,7 @@
 //! The encoding of a log entry.
 //!
-//! ```text
-//! key    index: u64 big-endian, so that LMDB's byte order is the log's order
-//! value  an envelope of version 1 around a `LogEntry` in postcard
-//! ```
-//!
-//! The entry repeats its index under the checksum, so an entry under the wrong key is detected too.
+//! It is an envelope of version 1 around a `LogEntry` in postcard. The checksum covers the index, so
+//! a misplaced entry is detected too.
 
 use std::path::Path;
 
@@ -19,7 +15,7 @@ const ENTRY_VERSION: u8 = 1;
 
 /// Why an entry cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum EntryError {
+pub(in crate::storage) enum EntryError {
     /// The envelope is corrupt or has a newer version.
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
@@ -32,12 +28,6 @@ pub(super) enum EntryError {
     /// Its membership names a voter without an address.
     #[error("its membership is inconsistent")]
     Membership,
-}
-
-/// Replaces the contents of `buffer` with the encoded entry.
-pub(super) fn encode(entry: &RaftEntry, buffer: &mut Vec<u8>) {
-    buffer.clear();
-    append(entry, buffer);
 }
 
 /// Appends the encoded entry to `buffer`.
@@ -53,7 +43,7 @@ pub(super) fn log_id(bytes: &[u8]) -> Option<LogId> {
 }
 
 /// Decodes an entry, which must have this `index`.
-pub(super) fn decode(index: u64, bytes: &[u8]) -> Result<RaftEntry, EntryError> {
+pub(in crate::storage) fn decode(index: u64, bytes: &[u8]) -> Result<RaftEntry, EntryError> {
     let entry = decode_any(bytes)?;
     match entry.log_id.index {
         found if found == index => Ok(entry),
@@ -68,7 +58,11 @@ pub(super) fn decode_any(bytes: &[u8]) -> Result<RaftEntry, EntryError> {
 }
 
 /// Converts a decoding error to a storage error that names the entry.
-pub(super) fn storage_error(index: u64, path: &Path, error: EntryError) -> StorageError {
+pub(in crate::storage) fn storage_error(
+    index: u64,
+    path: &Path,
+    error: EntryError,
+) -> StorageError {
     match error {
         EntryError::Envelope(error @ EnvelopeError::NewerVersion { .. }) => {
             StorageError::envelope("a log entry", path, &error)
@@ -94,8 +88,8 @@ mod tests {
     }
 
     fn encoded(entry: &RaftEntry) -> Vec<u8> {
-        let mut buffer = b"what was there".to_vec();
-        encode(entry, &mut buffer);
+        let mut buffer = Vec::new();
+        append(entry, &mut buffer);
         buffer
     }
 

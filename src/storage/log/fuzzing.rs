@@ -1,14 +1,16 @@
 //! The fuzz targets' entry points into the log's formats. Compiled for fuzzing only;
 //! `storage::fuzzing` explains how.
 
-use std::path::Path;
-
-use super::database::{journal, meta_layout};
-use super::{LogBuilder, entry_layout};
-use crate::consensus::entry_to_openraft;
+use super::block::{BLOCK_BYTES, BlockFormat};
+use super::entry_layout;
+use super::record::{Record, decode_body};
+use super::write::Write;
+use crate::consensus::{RaftLogId, entry_to_openraft};
 use crate::storage::fuzzing::{body, try_raw_and_sealed};
-use crate::storage::names::DATABASE;
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig};
+
+/// The salt of the seeds.
+pub(in crate::storage) const SALT: u64 = 7;
 
 /// Fuzzes a log entry. Whatever decodes must round-trip.
 pub fn entry(bytes: &[u8]) {
@@ -20,15 +22,24 @@ pub fn entry(bytes: &[u8]) {
         };
         if let Ok(entry) = entry_layout::decode(index, bytes) {
             let mut again = Vec::new();
-            entry_layout::encode(&entry, &mut again);
+            entry_layout::append(&entry, &mut again);
             assert_eq!(entry_layout::decode(index, &again), Ok(entry));
         }
     });
 }
 
-/// Returns valid entries, and a journal record with each other kind of write.
+/// Returns valid entries, and the body and the block of a record with each other kind of write.
 pub fn seeds() -> Vec<Vec<u8>> {
-    [entry_seeds(), journal::fuzzing::seeds()].concat()
+    let id = RaftLogId::new_term_index(1, 6);
+    let record = record_of(&[
+        Write::Truncate(8),
+        Write::Purge(id),
+        Write::SaveCommitted(id),
+        Write::ClearLoss,
+    ]);
+    let mut block = vec![0; BLOCK_BYTES];
+    record.encode(record.header(BlockFormat::Plain, SALT, 1), &mut block);
+    [entry_seeds(), vec![record.body().to_vec(), block]].concat()
 }
 
 fn entry_seeds() -> Vec<Vec<u8>> {
@@ -45,34 +56,24 @@ fn entry_seeds() -> Vec<Vec<u8>> {
         let entry = LogEntry { log_id: LogId { term: 3, index: 300 }, payload };
         let mut bytes = Vec::new();
         let entry = entry_to_openraft(entry).expect("every voter has an address");
-        entry_layout::encode(&entry, &mut bytes);
+        entry_layout::append(&entry, &mut bytes);
         body(bytes)
     });
     encoded.into()
 }
 
-/// Fuzzes the body of a record, and a journal segment.
-pub fn journal(bytes: &[u8]) {
-    // Any result is acceptable. Only a panic is a failure.
-    journal::fuzzing::body(bytes);
-    journal::fuzzing::segment(bytes);
+/// Fuzzes the body of a record. Whatever decodes must round-trip.
+pub fn record(bytes: &[u8]) {
+    if let Some(writes) = decode_body(bytes) {
+        assert_eq!(decode_body(record_of(&writes).body()), Some(writes));
+    }
     super::segments::fuzz_body(bytes);
 }
 
-/// Fuzzes the records of the `meta` table.
-pub fn records(bytes: &[u8]) {
-    let path = Path::new("/fuzzed");
-    try_raw_and_sealed(bytes, |bytes| {
-        // Any result is acceptable. Only a panic is a failure.
-        let _ = meta_layout::decode::<meta_layout::FormatRecord>(path, bytes);
-        let _ = meta_layout::decode::<meta_layout::LogRecord>(path, bytes);
-    });
-}
-
-/// The database file of an empty log.
-pub fn database_seed() -> Vec<u8> {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let log = LogBuilder::create(directory.path(), 1 << 16).and_then(LogBuilder::finish);
-    log.expect("an empty log fits");
-    std::fs::read(directory.path().join(DATABASE)).expect("a database")
+fn record_of(writes: &[Write]) -> Record {
+    let mut record = Record::begin(Vec::new(), None);
+    for write in writes {
+        record.push(write);
+    }
+    record
 }

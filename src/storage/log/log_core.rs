@@ -17,11 +17,10 @@ use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
-use super::database::LogTables;
 use super::options::LogOptions;
 use super::rebuild;
 use super::recovered::{LostRecord, Recovered};
-use super::segments::{SegmentWriter, Segments};
+use super::segments::Segments;
 use super::tail::{self, Tail};
 use super::write::{Outcome, Pending, QueuedWrite, Waiter, Write};
 use crate::clock;
@@ -38,9 +37,9 @@ const STALL_MIN: Duration = Duration::from_secs(1);
 /// A vote, and the last entry of the log.
 pub type SavingVote = (RaftVote, Option<RaftLogId>);
 
-/// All writes that were queued at one moment. They are written as one record.
+/// Consecutive writes that are written as one record.
 pub(super) struct Batch {
-    /// The writes, in order. The commit index comes last, if it has not been saved yet.
+    /// The writes, in order.
     tasks: Vec<QueuedWrite>,
     /// The sequence number of the last write.
     pub(super) sequence: u64,
@@ -62,30 +61,12 @@ impl Batch {
     }
 }
 
-/// The next piece of work for the writer thread.
-pub(super) enum WriterWork {
-    /// Write this batch.
-    Batch(Batch),
-    /// The wait timed out without a write.
-    Idle,
-    /// Finish the conversion to these segments.
-    Successor(SegmentWriter),
-    /// The log is closed and fully written, or it has failed.
-    Closed,
-}
-
-/// Where the entries before the tail are read.
-#[derive(Clone)]
-pub(super) enum Disk {
-    Segments(Arc<Segments>),
-    Database(Arc<LogTables>),
-}
-
 /// The state that a log's handles, readers and threads share.
 pub(super) struct LogCore {
     pub(super) path: PathBuf,
+    pub(super) segments: Arc<Segments>,
     pub(super) options: LogOptions,
-    pub(super) fatal: FatalSink,
+    fatal: FatalSink,
     permits: Arc<Semaphore>,
     state: Mutex<LockedState>,
     work: Condvar,
@@ -115,10 +96,6 @@ pub(super) struct LockedState {
     pending_since: Option<Instant>,
     /// The entries in memory.
     pub(super) tail: Tail,
-    pub(super) disk: Disk,
-    /// Whether a conversion has begun and not failed.
-    pub(super) is_converting: bool,
-    successor: Option<SegmentWriter>,
     committed_unsaved: bool,
     queue: Vec<QueuedWrite>,
     sequence: u64,
@@ -134,13 +111,12 @@ enum Phase {
 impl LogCore {
     pub(super) fn new(
         path: PathBuf,
-        disk: Disk,
-        recovered: Recovered,
+        segments: Arc<Segments>,
         vote: Option<RaftVote>,
         options: LogOptions,
         fatal: FatalSink,
     ) -> Self {
-        let Recovered { committed, purged, entries, lost } = recovered;
+        let Recovered { committed, purged, entries, lost } = segments.recovered();
         let first_index = match (purged, entries) {
             (Some(purged), _) => purged.index + 1,
             (None, Some((first, _))) => first,
@@ -157,9 +133,6 @@ impl LogCore {
             write_time: Duration::ZERO,
             pending_since: None,
             tail: Tail::default(),
-            disk,
-            is_converting: false,
-            successor: None,
             committed_unsaved: false,
             queue: Vec::new(),
             sequence: 0,
@@ -168,6 +141,7 @@ impl LogCore {
         let permits = options.queue_bytes_max.min(Semaphore::MAX_PERMITS);
         Self {
             path,
+            segments,
             options,
             fatal,
             permits: Arc::new(Semaphore::new(permits)),
@@ -191,44 +165,45 @@ impl LogCore {
         let mut state = self.lock();
         state.check_open()?;
         state.check_consecutive(&entries)?;
-        state.sequence += 1;
         if let (None, Some(first)) = (state.last, entries.first()) {
             state.first_index = first.log_id.index;
         }
-        if let Some(last) = entries.last() {
-            state.last = Some(last.log_id);
-        }
-        let sequence = state.sequence;
-        for entry in &entries {
+        // A large append is split into several writes, of which the last has the callback.
+        let (mut piece, mut bytes) = (Vec::with_capacity(entries.len()), 0);
+        for entry in entries {
+            let entry_bytes = tail::entry_bytes(&entry);
+            if bytes + entry_bytes > self.options.batch_bytes_max && !piece.is_empty() {
+                state.push(Write::Append(std::mem::take(&mut piece)), Waiter::Nobody);
+                bytes = 0;
+            }
+            let sequence = state.sequence + 1;
+            state.last = Some(entry.log_id);
             state.tail.push(entry.clone(), sequence);
+            piece.push(entry);
+            bytes += entry_bytes;
         }
         let waiter = Waiter::Callback { flushed, permit };
-        self.enqueue(state, QueuedWrite { write: Write::Append(entries), waiter });
+        self.enqueue(state, Write::Append(piece), waiter);
         Ok(())
     }
 
     /// Queues the vote, and returns the receiver of the outcome.
     pub(super) fn save_vote(&self, vote: RaftVote) -> Result<Pending, StorageError> {
-        let mut state = self.lock();
+        let state = self.lock();
         state.check_open()?;
-        state.sequence += 1;
         let (done, outcome) = oneshot::channel();
         self.saving_vote.send_replace(Some((vote, state.last)));
-        self.enqueue(
-            state,
-            QueuedWrite { write: Write::SaveVote(vote), waiter: Waiter::Caller(done) },
-        );
+        self.enqueue(state, Write::SaveVote(vote), Waiter::Caller(done));
         Ok(outcome)
     }
 
     /// Queues a write that clears the record of lost entries, and returns the receiver of the
     /// outcome.
     pub(super) fn clear_loss(&self) -> Result<Pending, StorageError> {
-        let mut state = self.lock();
+        let state = self.lock();
         state.check_open()?;
-        state.sequence += 1;
         let (done, outcome) = oneshot::channel();
-        self.enqueue(state, QueuedWrite { write: Write::ClearLoss, waiter: Waiter::Caller(done) });
+        self.enqueue(state, Write::ClearLoss, Waiter::Caller(done));
         Ok(outcome)
     }
 
@@ -273,14 +248,10 @@ impl LogCore {
         if state.last.is_none_or(|last| last.index < first) {
             return Ok(None);
         }
-        state.sequence += 1;
         state.last = keep;
         state.tail.truncate(first);
         let (done, outcome) = oneshot::channel();
-        self.enqueue(
-            state,
-            QueuedWrite { write: Write::Truncate(first), waiter: Waiter::Caller(done) },
-        );
+        self.enqueue(state, Write::Truncate(first), Waiter::Caller(done));
         Ok(Some(outcome))
     }
 
@@ -292,14 +263,13 @@ impl LogCore {
         if state.purged.is_some_and(|purged| purged.index >= log_id.index) {
             return Ok(());
         }
-        state.sequence += 1;
         state.purged = Some(log_id);
         state.first_index = log_id.index + 1;
         if state.last.is_none_or(|last| last.index <= log_id.index) {
             state.last = Some(log_id);
         }
         state.tail.purge(log_id.index);
-        self.enqueue(state, QueuedWrite { write: Write::Purge(log_id), waiter: Waiter::Nobody });
+        self.enqueue(state, Write::Purge(log_id), Waiter::Nobody);
         Ok(())
     }
 
@@ -314,49 +284,33 @@ impl LogCore {
         self.work.notify_one();
     }
 
-    /// Passes the segments of a conversion to the writer thread.
-    pub(super) fn offer_successor(&self, successor: SegmentWriter) -> Result<(), StorageError> {
+    /// Waits for writes, and takes as many as fit into a batch. Returns `None` once the log is
+    /// closed and fully written, or has failed.
+    pub(super) fn take_batch(&self) -> Option<Batch> {
         let mut state = self.lock();
-        state.check_open()?;
-        state.successor = Some(successor);
-        self.work.notify_one();
-        Ok(())
-    }
-
-    /// Waits for work, at most for `wait_max`, and takes all queued writes.
-    pub(super) fn take_batch(&self, wait_max: Option<Duration>) -> WriterWork {
-        let mut state = self.lock();
-        loop {
-            if let Some(successor) = state.successor.take() {
-                return WriterWork::Successor(successor);
-            }
-            if !state.queue.is_empty() {
-                break;
-            }
+        while state.queue.is_empty() {
             match state.phase {
-                Phase::Open => {
-                    let timed_out = match wait_max {
-                        Some(wait_max) => self.work.wait_for(&mut state, wait_max).timed_out(),
-                        None => {
-                            self.work.wait(&mut state);
-                            false
-                        }
-                    };
-                    if timed_out && state.queue.is_empty() && matches!(state.phase, Phase::Open) {
-                        return WriterWork::Idle;
-                    }
-                }
+                Phase::Open => self.work.wait(&mut state),
                 Phase::Closing if state.committed_unsaved => break,
-                Phase::Closing | Phase::Failed(_) => return WriterWork::Closed,
+                Phase::Closing | Phase::Failed(_) => return None,
             }
         }
-        let mut tasks = std::mem::take(&mut state.queue);
-        if let Some(committed) = state.committed.filter(|_| state.committed_unsaved) {
-            let write = Write::SaveCommitted(committed);
-            tasks.push(QueuedWrite { write, waiter: Waiter::Nobody });
+        // The commit index is queued like any write, so it is never saved ahead of its entry.
+        if std::mem::take(&mut state.committed_unsaved)
+            && let Some(committed) = state.committed
+        {
+            state.push(Write::SaveCommitted(committed), Waiter::Nobody);
         }
-        state.committed_unsaved = false;
-        WriterWork::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
+        let mut bytes = 0;
+        let fits = |queued: &&QueuedWrite| {
+            let is_first = bytes == 0;
+            bytes += queued.bytes;
+            is_first || queued.bytes == 0 || bytes <= self.options.batch_bytes_max
+        };
+        let count = state.queue.iter().take_while(fits).count();
+        let tasks: Vec<_> = state.queue.drain(..count).collect();
+        let &QueuedWrite { sequence, last, .. } = tasks.last()?;
+        Some(Batch { tasks, sequence, last })
     }
 
     /// Records that the batch is durable, and notifies its callers.
@@ -375,16 +329,9 @@ impl LogCore {
                 _ => {}
             }
         }
-        if let Disk::Segments(_) = state.disk {
-            state.tail.evict(self.options.tail_bytes_max, batch.sequence);
-        }
+        state.tail.evict(self.options.tail_bytes_max, batch.sequence);
         drop(state);
         batch.finish(&Ok(()));
-    }
-
-    /// Records that the tables hold every write up to `sequence`, so that the tail may evict them.
-    pub(super) fn checkpointed(&self, sequence: u64) {
-        self.lock().tail.evict(self.options.tail_bytes_max, sequence);
     }
 
     /// Puts the log into the failed state, and fails all queued writes. Returns the first failure,
@@ -404,7 +351,7 @@ impl LogCore {
         // error.
         self.fatal.report(error.clone());
         state.phase = Phase::Failed(error.clone());
-        let (queued, _successor) = (std::mem::take(&mut state.queue), state.successor.take());
+        let queued = std::mem::take(&mut state.queue);
         drop(state);
         self.permits.close();
         self.work.notify_one();
@@ -447,8 +394,8 @@ impl LogCore {
         }
     }
 
-    fn enqueue(&self, mut state: MutexGuard<'_, LockedState>, queued: QueuedWrite) {
-        state.queue.push(queued);
+    fn enqueue(&self, mut state: MutexGuard<'_, LockedState>, write: Write, waiter: Waiter) {
+        state.push(write, waiter);
         state.pending_since.get_or_insert_with(clock::monotonic);
         drop(state);
         self.work.notify_one();
@@ -473,6 +420,17 @@ impl LockedState {
             Phase::Failed(error) => StorageError::Failed(error.clone()),
             Phase::Open | Phase::Closing => StorageError::ShutDown,
         }
+    }
+
+    /// Queues a write that has already taken effect in memory.
+    fn push(&mut self, write: Write, waiter: Waiter) {
+        let bytes = match &write {
+            Write::Append(entries) => entries.iter().map(tail::entry_bytes).sum(),
+            _ => 0,
+        };
+        self.sequence += 1;
+        let (sequence, last) = (self.sequence, self.last);
+        self.queue.push(QueuedWrite { write, waiter, bytes, sequence, last });
     }
 
     fn check_consecutive(&self, entries: &[RaftEntry]) -> Result<(), StorageError> {

@@ -7,14 +7,14 @@
 //!   core:    queue  +  tail (entries in memory: all that the disk lacks, and recent ones)
 //!            |                               |
 //!            v  one OS thread                |  entries before the tail
-//!   writer:  everything queued in one record, one sync, then all callbacks
+//!   writer:  a batch of queued writes in one record, one sync, then their callbacks
 //!            |                               |
 //!            v                               v
 //!   segments: a numbered series of files, which are reused after a purge
 //! ```
 //!
-//! The vote is stored in two small files in the same directory. Until an upgrade is finished,
-//! `database` is used instead of `segments`.
+//! The vote is stored in two small files in the same directory. `migrate` converts a log of an
+//! earlier format before it is opened.
 //!
 //! Reading order: `options`, `write`, `entry_layout`, `record` and `block` (the formats),
 //! `segments`, `vote`, `tail`, `log_core` (the state under the lock), `writer`, `running` (startup
@@ -42,9 +42,10 @@
 //! `save_committed` never waits for the disk, because the commit index is saved with the next
 //! write. After a crash it may be stale, which only makes the replay longer.
 
-mod block;
-mod database;
-mod entry_layout;
+pub(super) mod block;
+mod builder;
+pub(super) mod entry_layout;
+mod formats;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod log_core;
@@ -52,7 +53,7 @@ mod options;
 mod raft;
 mod reader;
 mod rebuild;
-mod record;
+pub(super) mod record;
 mod recovered;
 mod running;
 mod segments;
@@ -63,32 +64,21 @@ mod vote;
 mod write;
 mod writer;
 
-use std::path::Path;
-
-pub(super) use database::{LogBuilder, reset};
+pub(super) use builder::{LogBuilder, reset};
+pub(super) use formats::check_formats;
 pub use options::LogOptions;
 pub use reader::LogReader;
+pub(super) use rebuild::check_undamaged;
 pub(crate) use rebuild::{is_log_damage, rebuild};
 pub use recovered::LostRecord;
+pub(super) use segments::{exist as has_segments, remove_all as remove_segments};
 pub use stats::LogStats;
 pub use store::LogStore;
-pub(super) use vote::FILES as VOTE_FILES;
+pub(super) use vote::VoteSlots;
+pub(super) use write::Write;
 
-use super::StorageError;
-
-/// Returns the most space that the log in `directory` needs in addition to its entries: the journal
-/// of format 2, or the segments that are partly used or created in advance.
-pub(crate) fn overhead_bytes(directory: &Path, disk_bytes: u64) -> u64 {
-    let LogOptions { segment_bytes, journal_segment_bytes, .. } = LogOptions::default();
-    if directory.join(super::names::DATABASE).exists() {
-        2 * journal_segment_bytes as u64
-    } else {
-        4 * segments::size_on(disk_bytes, segment_bytes)
-    }
-}
-
-/// Fails if a file of the closed log has a newer format. Changes nothing.
-pub(super) fn check_formats(directory: &Path) -> Result<(), StorageError> {
-    segments::check_format(directory)?;
-    database::check_formats(directory)
+/// Returns the most space that the log needs in addition to its entries: the segments that are
+/// partly used or created in advance.
+pub(crate) fn overhead_bytes(disk_bytes: u64) -> u64 {
+    4 * segments::size_on(disk_bytes, LogOptions::default().segment_bytes)
 }

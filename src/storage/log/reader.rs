@@ -7,8 +7,7 @@
 //! A read that fails because an entry is corrupt or missing is as fatal as a failed write, because
 //! other members may rely on that entry.
 //!
-//! Segments are read on a thread for blocking tasks. The database of format 2 is mapped, and is
-//! read in place.
+//! Segments are read on a thread for blocking tasks.
 
 use std::fmt::Debug;
 use std::io;
@@ -17,16 +16,13 @@ use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
 use openraft::storage::RaftLogReader;
-use parking_lot::MutexGuard;
 
-use super::database::LogTables;
-use super::log_core::{Disk, LockedState, LogCore};
+use super::log_core::{LockedState, LogCore};
 use super::running::RunningLog;
 use super::segments::PlannedRead;
 use crate::consensus::{RaftEntry, RaftVote, TypeConfig, read_ahead};
 use crate::runtime::blocking;
 use crate::storage::StorageError;
-use crate::storage::pages::PageCursor;
 
 /// The approximate number of bytes that the scrub reads at a time.
 const SLICE_BYTES: usize = 256 << 10;
@@ -42,12 +38,11 @@ impl LogReader {
         Self { running }
     }
 
-    /// Verifies every entry on disk, and in format 2 the pages of the database. `rate_limiter`
-    /// receives an upper bound on the bytes read since its last call, and returns false to cancel.
-    /// Returns whether the pass was completed.
+    /// Verifies every entry on disk. `rate_limiter` receives an upper bound on the bytes read since
+    /// its last call, and returns false to cancel. Returns whether the pass was completed.
     ///
     /// # Errors
-    /// A page or entry is corrupt or missing, which is also reported as fatal, as for any read. Any
+    /// An entry is corrupt or missing, which is also reported as fatal, as for any read. Any
     /// other failure is only returned, as a [`StorageError`].
     pub fn verify_all(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
@@ -207,7 +202,7 @@ async fn read(
     let (planned, later) = {
         let state = core.lock();
         let range = choose(readable(&state));
-        begin_read(state, range, bytes_max)?
+        begin_read(core, &state, range, bytes_max)
     };
     let Some(planned) = planned else { return Ok(later) };
     let mut entries = blocking(move || planned.run()).await?;
@@ -217,73 +212,33 @@ async fn read(
 
 /// Returns the part of a read that must wait for the disk, and the entries after it.
 fn begin_read(
-    state: MutexGuard<'_, LockedState>,
+    core: &LogCore,
+    state: &LockedState,
     range: Range<u64>,
     bytes_max: usize,
-) -> Result<(Option<Box<PlannedRead>>, Vec<RaftEntry>), StorageError> {
+) -> (Option<Box<PlannedRead>>, Vec<RaftEntry>) {
     let in_memory = state.tail.first_index().unwrap_or(range.end).clamp(range.start, range.end);
     if range.start == in_memory {
-        return Ok((None, state.tail.clone_range(range, bytes_max)));
+        return (None, state.tail.clone_range(range, bytes_max));
     }
     let recent = match bytes_max {
         usize::MAX => state.tail.clone_range(in_memory..range.end, bytes_max),
         _limited => Vec::new(),
     };
-    // Both kinds of read must begin under the lock. The documentation of `log_core` explains why.
-    match state.disk.clone() {
-        Disk::Segments(segments) => {
-            Ok((Some(Box::new(segments.plan(range.start..in_memory, bytes_max))), recent))
-        }
-        Disk::Database(tables) => {
-            let txn = tables.read()?;
-            drop(state);
-            let mut entries = tables.entries(&txn, range.start..in_memory, bytes_max)?;
-            entries.extend(recent);
-            Ok((None, entries))
-        }
-    }
+    // The read must be planned under the lock. The documentation of `log_core` explains why.
+    (Some(Box::new(core.segments.plan(range.start..in_memory, bytes_max))), recent)
 }
 
 /// See [`LogReader::verify_all`].
 fn scrub(core: &LogCore, rate_limiter: &dyn Fn(usize) -> bool) -> Result<bool, StorageError> {
-    let disk = core.lock().disk.clone();
-    if let Disk::Database(tables) = disk
-        && !scrub_pages(core, &tables, rate_limiter)?
-    {
-        return Ok(false);
-    }
     let mut rest = readable(&core.lock());
     loop {
-        let state = core.lock();
-        let entries = if let Disk::Segments(segments) = state.disk.clone() {
-            drop(state);
-            let planned = segments.plan_durable(rest.clone(), SLICE_BYTES);
-            planned.map_or(Ok(Vec::new()), PlannedRead::run)?
-        } else {
-            let end = state.tail.first_index().unwrap_or(u64::MAX).min(rest.end);
-            let range = intersection(&(rest.start..end), &readable(&state));
-            begin_read(state, range, SLICE_BYTES)?.1
-        };
+        let planned = core.segments.plan_durable(rest.clone(), SLICE_BYTES);
+        let entries = planned.map_or(Ok(Vec::new()), PlannedRead::run)?;
         let Some(last) = entries.last() else { return Ok(true) };
         rest.start = last.log_id.index + 1;
         if !rate_limiter(SLICE_BYTES) {
             return Ok(false);
-        }
-    }
-}
-
-fn scrub_pages(
-    core: &LogCore,
-    tables: &LogTables,
-    rate_limiter: &dyn Fn(usize) -> bool,
-) -> Result<bool, StorageError> {
-    let mut cursor = PageCursor::default();
-    loop {
-        match tables.environment().check_pages(&mut cursor, SLICE_BYTES) {
-            // A conversion removes the file.
-            _ if core.lock().is_converting => return Ok(true),
-            Ok(Some(bytes)) if rate_limiter(bytes) => {}
-            checked => return Ok(checked?.is_none()),
         }
     }
 }

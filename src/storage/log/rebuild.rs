@@ -10,9 +10,9 @@
 
 use std::path::Path;
 
-use super::database;
 use super::options::LogOptions;
-use super::segments::{Segments, is_block_damage};
+use super::recovered::LostRecord;
+use super::segments::{CONTROL_FILES, Segments, is_block_damage};
 use super::vote::VoteSlots;
 use crate::storage::names::DATABASE;
 use crate::storage::{StorageError, durable_file};
@@ -31,7 +31,7 @@ pub(super) fn note_damage(directory: &Path, error: &StorageError) -> Result<(), 
 }
 
 /// Fails if the log is marked as corrupt. Blocks.
-pub(super) fn check_undamaged(directory: &Path) -> Result<(), StorageError> {
+pub(in crate::storage) fn check_undamaged(directory: &Path) -> Result<(), StorageError> {
     match durable_file::read(&directory.join(DAMAGED))? {
         None => Ok(()),
         Some(found) => Err(StorageError::Corrupt {
@@ -44,9 +44,8 @@ pub(super) fn check_undamaged(directory: &Path) -> Result<(), StorageError> {
 
 /// Returns whether a log that fails to open with this error can be rebuilt.
 pub(crate) fn is_log_damage(error: &StorageError) -> bool {
-    let database_is_gone =
-        |error: &_| matches!(error, StorageError::Missing { path } if path.ends_with(DATABASE));
-    error.is_damage() || database_is_gone(error)
+    error.is_damage()
+        || matches!(error, StorageError::Missing { path } if path.ends_with(CONTROL_FILES[0]))
 }
 
 /// Replaces the corrupt log in `directory` with an empty one that starts after `applied`. If a
@@ -56,19 +55,16 @@ pub(crate) fn is_log_damage(error: &StorageError) -> bool {
 /// Both copies of the vote are corrupt, or an I/O operation fails.
 pub(crate) fn rebuild(
     directory: &Path,
-    map_bytes: u64,
     applied: LogId,
     damage: &StorageError,
 ) -> Result<(), StorageError> {
     // Check the vote first, because the log must not be rebuilt without it.
     drop(VoteSlots::open(directory, false)?);
     note_damage(directory, damage)?;
-    let options = LogOptions { map_bytes, ..LogOptions::default() };
-    if database::is_in_use(directory)? {
-        database::recreate(directory, &options, applied)?;
-    } else {
-        Segments::create(directory, options.segment_bytes, Some(applied))?;
-    }
+    tracing::warn!(path = %directory.display(), "deleting the entries of the corrupt log");
+    durable_file::remove(&directory.join(DATABASE))?;
+    let lost = Some(LostRecord { last: None });
+    Segments::create(directory, LogOptions::default().segment_bytes, Some(applied), lost)?;
     durable_file::remove(&directory.join(DAMAGED))?;
     durable_file::sync_directory(directory)
 }

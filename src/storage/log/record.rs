@@ -12,7 +12,7 @@
 //! Integers are little-endian. The vote is stored separately (see `vote`). `block` describes how a
 //! body is split into blocks.
 
-use super::block::{self, AlignedBuffer, BLOCK_BYTES, BODY_BYTES, HEADER_BYTES, Header};
+use super::block::{self, BLOCK_BYTES, BlockFormat, HEADER_BYTES, Header};
 use crate::consensus::{log_id_from_openraft, log_id_to_openraft};
 use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::log::entry_layout;
@@ -31,7 +31,7 @@ const PREFIX_BYTES: usize = 5;
 
 /// A record under construction.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(in crate::storage) struct Record {
     body: Vec<u8>,
     /// The log's last entry after this record.
     last: Option<LogId>,
@@ -40,13 +40,13 @@ pub(super) struct Record {
 impl Record {
     /// Starts an empty record, reusing the allocation of `buffer`. After this record the log ends
     /// at `last`.
-    pub(super) fn begin(mut buffer: Vec<u8>, last: Option<LogId>) -> Self {
+    pub(in crate::storage) fn begin(mut buffer: Vec<u8>, last: Option<LogId>) -> Self {
         buffer.clear();
         Self { body: buffer, last }
     }
 
     /// Adds a write, and returns the encoded size of its entries.
-    pub(super) fn push(&mut self, write: &Write) -> usize {
+    pub(in crate::storage) fn push(&mut self, write: &Write) -> usize {
         let before = self.body.len();
         match write {
             Write::Append(entries) => {
@@ -79,64 +79,45 @@ impl Record {
     }
 
     /// Returns whether the record holds no writes.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::storage) fn is_empty(&self) -> bool {
         self.body.is_empty()
     }
 
     /// The body so far.
-    pub(super) fn body(&self) -> &[u8] {
+    pub(in crate::storage) fn body(&self) -> &[u8] {
         &self.body
     }
 
-    /// The log's last entry after this record.
-    pub(super) fn last(&self) -> Option<LogId> {
-        self.last
-    }
-
     /// Returns its buffer for reuse.
-    pub(super) fn into_buffer(self) -> Vec<u8> {
+    pub(in crate::storage) fn into_buffer(self) -> Vec<u8> {
         self.body
     }
 
-    /// Returns the number of blocks that it takes in a segment.
-    pub(super) fn blocks(&self) -> usize {
-        block::blocks_of(self.body.len())
+    /// Returns the header of its first block.
+    pub(in crate::storage) fn header(&self, format: BlockFormat, salt: u64, number: u64) -> Header {
+        let bytes = u32::try_from(self.body.len()).expect("a batch is bounded");
+        Header { format, salt, number, ordinal: 0, bytes, last: self.last }
     }
 
-    /// Returns all of its blocks.
-    pub(super) fn encode<'a>(
-        &self,
-        buffer: &'a mut AlignedBuffer,
-        salt: u64,
-        number: u64,
-    ) -> &'a [u8] {
-        let blocks = buffer.blocks(self.blocks());
-        self.encode_from(0, blocks, salt, number);
-        blocks
-    }
-
-    /// Fills `blocks` with its blocks, starting with the one at `ordinal`.
-    pub(super) fn encode_from(&self, ordinal: u32, blocks: &mut [u8], salt: u64, number: u64) {
-        let bytes = u32::try_from(self.body.len()).expect("the queue of writes is bounded");
-        for (ordinal, block) in (ordinal..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
-            let part = &self.body[ordinal as usize * BODY_BYTES..];
-            let part = &part[..part.len().min(BODY_BYTES)];
-            block[HEADER_BYTES..][..part.len()].copy_from_slice(part);
-            block[HEADER_BYTES + part.len()..].fill(0);
-            block::seal(block, &Header { salt, number, ordinal, bytes, last: self.last });
+    /// Fills `blocks` with its blocks, starting with the one that has the header `first`.
+    pub(in crate::storage) fn encode(&self, first: Header, blocks: &mut [u8]) {
+        for (ordinal, block) in (first.ordinal..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
+            let rest = &self.body[ordinal as usize * first.format.body_bytes()..];
+            first.format.write_body(&mut block[HEADER_BYTES..], rest);
+            block::seal(block, &Header { ordinal, ..first });
         }
     }
 }
 
 /// One write in a body.
-pub(super) enum Item<'a> {
+pub(in crate::storage) enum Item<'a> {
     /// An entry that is not decoded yet.
     Entry(&'a [u8]),
     Other(Write),
 }
 
 /// Removes the first write from `body`. Returns `None` if it is malformed.
-pub(super) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
+pub(in crate::storage) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
     let (&[kind, length @ ..], rest) = body.split_first_chunk::<PREFIX_BYTES>()?;
     let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(length) as usize)?;
     *body = rest;
@@ -148,7 +129,7 @@ pub(super) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
 }
 
 /// Decodes a body, or returns `None` if it is malformed. Consecutive entries become one append.
-pub(super) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
+pub(in crate::storage) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
     let mut writes = Vec::new();
     while !body.is_empty() {
         let write = match take_item(&mut body)? {
@@ -164,7 +145,7 @@ pub(super) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
 }
 
 /// The error of the first write in a body whose envelope has a newer version.
-pub(super) fn newer_write(mut body: &[u8]) -> Option<EnvelopeError> {
+pub(in crate::storage) fn newer_write(mut body: &[u8]) -> Option<EnvelopeError> {
     loop {
         let (&[kind, a, b, c, d], rest) = body.split_first_chunk::<5>()?;
         let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize)?;
@@ -191,11 +172,11 @@ fn decode_write(kind: u8, bytes: &[u8]) -> Option<Write> {
 }
 
 /// Encodes a log ID for a record.
-pub(super) fn encode_log_id(log_id: LogId) -> Vec<u8> {
+pub(in crate::storage) fn encode_log_id(log_id: LogId) -> Vec<u8> {
     envelope::seal(LOG_ID_VERSION, &log_id)
 }
 
 /// The inverse of [`encode_log_id`].
-pub(super) fn decode_log_id(bytes: &[u8]) -> Result<LogId, EnvelopeError> {
+pub(in crate::storage) fn decode_log_id(bytes: &[u8]) -> Result<LogId, EnvelopeError> {
     envelope::unseal(LOG_ID_VERSION, bytes)
 }

@@ -29,14 +29,14 @@ pub struct LostRecord {
 
 impl LostRecord {
     /// Merges this loss with an earlier one. If either bound is unknown, so is the result.
-    pub(super) fn and(self, earlier: Option<Self>) -> Self {
+    pub(in crate::storage) fn and(self, earlier: Option<Self>) -> Self {
         let last = |earlier: Self| Some(self.last?.max(earlier.last?));
         Self { last: earlier.map_or(self.last, last) }
     }
 
     /// Logs corruption after which the log ends at `kept`. Returns this loss, unless no entry is
     /// missing.
-    pub(super) fn report(
+    pub(in crate::storage) fn report(
         self,
         kept: Option<LogId>,
         reason: &str,

@@ -1,7 +1,8 @@
 //! Log statistics, for metrics and for deciding what to purge.
 
-use super::log_core::{Disk, LogCore};
+use super::log_core::LogCore;
 use crate::storage::StorageError;
+use crate::storage::environment::disk_space;
 
 /// Statistics of the log at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,8 +22,8 @@ pub struct LogStats {
     pub disk_bytes: u64,
     /// The size of the log's files, including space that waits for reuse.
     pub file_bytes: u64,
-    /// The map size, which limits the database file of format 2.
-    pub map_bytes: u64,
+    /// The size of the log's disk.
+    pub limit_bytes: u64,
     /// The number of entries in memory.
     pub tail_entries: usize,
     /// The size of the entries in memory.
@@ -32,19 +33,12 @@ pub struct LogStats {
 }
 
 pub(super) fn collect(core: &LogCore) -> Result<LogStats, StorageError> {
-    let disk = core.lock().disk.clone();
-    let (disk_entries, disk_bytes, file_bytes) = match disk {
-        Disk::Segments(segments) => segments.sizes(),
-        Disk::Database(tables) => {
-            let (entries, bytes) = tables.size()?;
-            (entries, bytes, tables.environment().file_bytes()?)
-        }
-    };
+    let (disk_entries, disk_bytes, file_bytes) = core.segments.sizes();
     let mut stats = LogStats {
         disk_entries,
         disk_bytes,
         file_bytes,
-        map_bytes: core.options.map_bytes,
+        limit_bytes: disk_space(&core.path)?.total_bytes,
         queued_bytes: core.queued_bytes(),
         ..LogStats::default()
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::log_core::{Disk, SavingVote};
+use super::log_core::SavingVote;
 use super::options::LogOptions;
 use super::reader::LogReader;
 use super::recovered::LostRecord;
@@ -26,7 +26,7 @@ impl LogStore {
     /// Opens or creates the log of `directory`, and starts its writer thread. Blocks.
     ///
     /// # Errors
-    /// A newer release wrote the log, or it is too corrupt to recover.
+    /// A newer release wrote the log, it still has format 2, or it is too corrupt to recover.
     pub fn open(
         directory: &DataDir,
         options: LogOptions,
@@ -50,15 +50,10 @@ impl LogStore {
         Ok(Self { running: Arc::new(running) })
     }
 
-    /// Returns whether the log has the newest format.
-    pub fn is_converted(&self) -> bool {
-        matches!(self.running.core.lock().disk, Disk::Segments(_))
-    }
-
-    /// Starts the conversion to the newest format, after which earlier releases refuse the data
-    /// directory. Does nothing during a conversion, or while entries are lost.
-    pub fn convert(&self) -> Result<(), StorageError> {
-        self.running.convert()
+    /// Writes all further records in the newest format, also after a restart. Earlier releases then
+    /// refuse the data directory. Blocks.
+    pub fn use_newest_format(&self) -> Result<(), StorageError> {
+        self.running.use_newest_format()
     }
 
     /// Returns a reader, which may outlive this handle.

@@ -12,6 +12,7 @@
 //! # Invariants
 //!
 //! - A vote is durable in both files before it is sent. `vote.0` is written and synced first.
+//! - A file is shorter than a sector, so a power cut cannot tear it.
 //! - The file with the higher number is authoritative. So each file alone holds every vote that was
 //!   sent, and a corrupt, missing or older file is repaired from the other.
 //! - The fact that the candidate of a saved vote has won is written only to `vote.0`, without a
@@ -24,13 +25,13 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use super::segments::CONTROL_FILES;
 use crate::storage::field::Field;
-use crate::storage::names::DATABASE;
 use crate::storage::{StorageError, durable_file};
 use crate::types::Vote;
 
 /// The files, in the order in which they are written.
-pub(in crate::storage) const FILES: [&str; 2] = ["vote.0", "vote.1"];
+pub(super) const FILES: [&str; 2] = ["vote.0", "vote.1"];
 const CHECKSUM: Field<4> = Field::at(0);
 const MAGIC: Field<4> = CHECKSUM.then();
 const NUMBER: Field<8> = MAGIC.then();
@@ -47,8 +48,10 @@ const GRANTED: u8 = 2;
 
 /// The vote of one log, open for writing.
 #[derive(Debug)]
-pub(super) struct VoteSlots {
+pub(in crate::storage) struct VoteSlots {
     files: [(PathBuf, File); 2],
+    /// Whether a copy was corrupt or missing when the vote was opened.
+    pub(in crate::storage) was_damaged: bool,
     number: u64,
     vote: Option<Vote>,
 }
@@ -66,7 +69,10 @@ impl VoteSlots {
     ///
     /// # Errors
     /// Neither file is intact, or the log is new but has a vote.
-    pub(super) fn open(directory: &Path, new: bool) -> Result<(Self, Option<Vote>), StorageError> {
+    pub(in crate::storage) fn open(
+        directory: &Path,
+        new: bool,
+    ) -> Result<(Self, Option<Vote>), StorageError> {
         let paths = FILES.map(|name| directory.join(name));
         let found = [read(&paths[0])?, read(&paths[1])?];
         let slot = match found {
@@ -89,7 +95,7 @@ impl VoteSlots {
             }
         };
         if new && slot.vote.is_some() {
-            return Err(StorageError::Missing { path: directory.join(DATABASE) });
+            return Err(StorageError::Missing { path: directory.join(CONTROL_FILES[0]) });
         }
         for (path, found) in paths.iter().zip(&found) {
             if found.map(|found| found.number) != Ok(slot.number) {
@@ -100,14 +106,19 @@ impl VoteSlots {
             }
         }
         let [first, second] = paths;
-        let slots =
-            Self { files: [open(first)?, open(second)?], number: slot.number, vote: slot.vote };
+        let was_damaged = !new && found.iter().any(Result::is_err);
+        let slots = Self {
+            files: [open(first)?, open(second)?],
+            was_damaged,
+            number: slot.number,
+            vote: slot.vote,
+        };
         Ok((slots, slot.vote))
     }
 
     /// Replaces the vote. It is durable in both files on return, unless it only marks the previous
     /// vote as granted.
-    pub(super) fn save(&mut self, vote: Vote) -> Result<(), StorageError> {
+    pub(in crate::storage) fn save(&mut self, vote: Vote) -> Result<(), StorageError> {
         let before = self.vote.replace(vote);
         if vote.committed && before == Some(Vote { committed: false, ..vote }) {
             let (path, bytes) =
@@ -262,8 +273,8 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_without_a_database_is_rejected() {
+    fn a_vote_without_a_log_is_rejected() {
         let message = VoteSlots::open(saved().path(), true).unwrap_err().to_string();
-        assert!(message.contains("data.mdb is missing"), "{message}");
+        assert!(message.contains("control.0 is missing"), "{message}");
     }
 }

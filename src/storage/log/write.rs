@@ -19,7 +19,7 @@ pub(super) type Pending = oneshot::Receiver<Outcome>;
 
 /// A change to the log.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Write {
+pub(in crate::storage) enum Write {
     /// Appends entries.
     Append(Vec<RaftEntry>),
     /// Saves the vote.
@@ -38,6 +38,12 @@ pub(super) enum Write {
 pub(super) struct QueuedWrite {
     pub(super) write: Write,
     pub(super) waiter: Waiter,
+    /// The size of its entries.
+    pub(super) bytes: usize,
+    /// Its number in the order of all writes.
+    pub(super) sequence: u64,
+    /// The log's last entry after it.
+    pub(super) last: Option<RaftLogId>,
 }
 
 /// How the outcome of a write is delivered.

@@ -1,24 +1,23 @@
 //! Migrating a data directory.
 //!
-//! 1. Build and verify the new databases in `state/migration/` and `log/migration/`. The old files
+//! 1. Build and verify the new files in `state/migration/` and `log/migration/`. The old files
 //!    are only read. There are two staging directories because `log/` may be on another file
 //!    system.
-//! 2. Commit: rename the new log database over the old one. The old release can use the directory
-//!    until then, and refuses it as newer afterwards.
-//! 3. Move the other files into place, and remove `state/migration/` last.
+//! 2. Commit: raise `FORMAT`. The old release can use the directory until then, and refuses it as
+//!    newer afterwards.
+//! 3. Move the new files into place, and remove `state/migration/` last.
 //!
-//! After a crash, an old log means "start again", and a new log beside `state/migration/` means
-//! "repeat step 3".
+//! After a crash, `state/migration/` in a committed directory means "repeat step 3". Otherwise the
+//! migration starts again.
 
 use std::path::Path;
 use std::{fs, io};
 
-use super::{log, state};
+use super::{log, log_database, state};
 use crate::failpoint::crash_point;
 use crate::storage::directory::data_dir::lock;
-use crate::storage::directory::{Identity, Joining, create_directories, is_initialized};
-use crate::storage::log::VOTE_FILES;
-use crate::storage::names::{DATABASE, DISTRUSTED, IDENTITY, JOINING, LOG, STATE};
+use crate::storage::directory::{Identity, Joining, create_directories, format, is_initialized};
+use crate::storage::names::{DATABASE, DISTRUSTED, IDENTITY, JOINING, JOURNAL, LOG, STATE};
 use crate::storage::state::EpochDirectory;
 use crate::storage::{StorageError, durable_file, envelope, newer, stopped};
 
@@ -26,19 +25,16 @@ const STAGING: &str = "migration";
 
 /// Prepares the data directory at `path`, if there is one, for being opened: refuses a newer format
 /// and migrates an older one. Blocks.
-pub(crate) fn prepare_directory(
-    path: &Path,
-    log_map_bytes: u64,
-    state_map_bytes: u64,
-) -> Result<(), StorageError> {
+pub(crate) fn prepare_directory(path: &Path, state_map_bytes: u64) -> Result<(), StorageError> {
     if !is_initialized(path) {
         return convert_joining(path);
     }
     let _lock = lock(path)?;
     newer::refuse(path)?;
-    if is_old(path) {
+    log_database::refuse_newer(&path.join(LOG))?;
+    if !is_committed(path)? && is_old(path) {
         tracing::warn!(path = %path.display(), "migrating the data directory from format 1");
-        if let Err(error) = stage(path, log_map_bytes, state_map_bytes) {
+        if let Err(error) = stage(path, state_map_bytes) {
             // Frees the space. The next attempt removes whatever remains.
             let _ = remove_staging(path);
             // Do not report this as corruption, which would make the node replace its files.
@@ -46,13 +42,20 @@ pub(crate) fn prepare_directory(
             return Err(StorageError::io("migrate the format 1 data directory", path, source));
         }
         crash_point("migrate.verified");
-        move_staged(&path.join(LOG), DATABASE, &path.join(LOG))?;
+        format::raise(path, format::SEGMENTS_VERSION)?;
     }
-    if path.join(STATE).join(STAGING).exists() && log::format(&path.join(LOG))? > Some(1) {
+    if path.join(STATE).join(STAGING).exists() && is_committed(path)? {
         finish(path)?;
         tracing::info!(path = %path.display(), "migrated the data directory to format 2");
     }
     convert_joining(path)
+}
+
+/// Returns whether the directory is past step 2. Releases 0.3 and 0.4 committed a migration by
+/// replacing the log's database with one of format 2.
+fn is_committed(path: &Path) -> Result<bool, StorageError> {
+    Ok(format::read(path)? >= Some(format::SEGMENTS_VERSION)
+        || log::format(&path.join(LOG)).is_ok_and(|format| format > Some(1)))
 }
 
 /// Returns whether the directory has format 1, according to the log or, if that is unreadable, the
@@ -65,17 +68,17 @@ fn is_old(path: &Path) -> bool {
     }
 }
 
-fn stage(path: &Path, log_map_bytes: u64, state_map_bytes: u64) -> Result<(), StorageError> {
+fn stage(path: &Path, state_map_bytes: u64) -> Result<(), StorageError> {
     let (old_log, old_state) = (path.join(LOG), path.join(STATE));
     Identity::read(&path.join(IDENTITY))?;
     log::format(&old_log)?.ok_or_else(|| StorageError::Missing { path: old_log.join(DATABASE) })?;
     remove_staging(path)?;
-    let purged = log::build(&old_log, &old_log.join(STAGING), log_map_bytes)?;
+    let purged = log::build(&old_log, &old_log.join(STAGING))?;
     crash_point("migrate.log_built");
     let epoch = EpochDirectory::find(&old_state)?;
     let applied = state::build(&epoch, &old_state.join(STAGING), state_map_bytes)?;
     if purged > applied {
-        return Err(log::corrupt(&old_log, "it is purged beyond the state"));
+        return Err(log_database::corrupt(&old_log, "it is purged beyond the state"));
     }
     Ok(())
 }
@@ -84,8 +87,17 @@ fn finish(path: &Path) -> Result<(), StorageError> {
     let (log, state) = (path.join(LOG), path.join(STATE));
     // Make the commit durable before anything that depends on it, even when resuming after a crash.
     durable_file::sync_directory(&log)?;
-    log::SEGMENTS.iter().try_for_each(|name| durable_file::remove(&log.join(name)))?;
-    VOTE_FILES.iter().try_for_each(|name| move_staged(&log, name, &log))?;
+    durable_file::sync_directory(path)?;
+    if log::format(&log)? == Some(1) {
+        durable_file::remove(&log.join(DATABASE))?;
+    }
+    JOURNAL.iter().try_for_each(|name| durable_file::remove(&log.join(name)))?;
+    let (staging, mut staged) = (log.join(STAGING), Vec::new());
+    let listed = fs::read_dir(&staging).and_then(Iterator::collect).map(|found| staged = found);
+    unless_missing("list", &staging, listed)?;
+    for entry in staged.iter().map(fs::DirEntry::file_name) {
+        move_staged(&log, &entry.to_string_lossy(), &log)?;
+    }
     let epoch = EpochDirectory::find(&state)?.path();
     create_directories(&epoch)?;
     move_staged(&state, DATABASE, &epoch)?;

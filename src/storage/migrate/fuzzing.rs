@@ -1,6 +1,7 @@
-//! The fuzz target's entry point into the formats of release 0.1. Compiled for fuzzing only.
+//! The fuzz targets' entry points into old formats. Compiled for fuzzing only.
 
 use super::commands::{MARK, OldCommand};
+pub use super::log_database::fuzzing::log_database;
 use super::{log, records};
 use crate::storage::fuzzing::try_raw_and_sealed;
 use crate::storage::layout::Table;

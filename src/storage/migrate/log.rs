@@ -1,4 +1,4 @@
-//! Building a log of format 2 from the tables and the journal of format 1.
+//! Building a log in segments from the tables and the journal of format 1.
 //!
 //! Every entry keeps its term and index, committed or not, and the vote stays as it was.
 //!
@@ -17,15 +17,16 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 
 use super::commands::{MARK, OldCommand};
+use super::log_database::corrupt;
 use crate::bounded::Bounded;
-use crate::consensus::entry_to_openraft;
-use crate::storage::log::LogBuilder;
+use crate::consensus::{entry_to_openraft, log_id_to_openraft};
+use crate::storage::directory::create_directories;
+use crate::storage::log::{LogBuilder, VoteSlots, Write};
+use crate::storage::names::JOURNAL;
 use crate::storage::pages::{read_record, read_table, verify_pages};
 use crate::storage::{StorageError, envelope};
 use crate::types::{LogEntry, LogEntryPayload, LogId};
 
-/// The files of the journal.
-pub(super) const SEGMENTS: [&str; 2] = ["journal.0", "journal.1"];
 const SEGMENT_BYTES_MAX: u64 = 8 << 20;
 const BLOCK_BYTES: usize = 4_096;
 const HEADER_BYTES: usize = 28;
@@ -36,45 +37,47 @@ const TRUNCATION: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 
-/// Returns the format of the log in `directory`, or `None` if there is no log.
+/// Returns the format of the log in `directory`, or `None` if it has no database.
 pub(super) fn format(directory: &Path) -> Result<Option<u32>, StorageError> {
     read_meta(directory, "format")
 }
 
 /// Builds the new log in `target`, syncs and verifies it. Returns the last purged entry.
-pub(super) fn build(
-    old: &Path,
-    target: &Path,
-    map_bytes: u64,
-) -> Result<Option<LogId>, StorageError> {
+pub(super) fn build(old: &Path, target: &Path) -> Result<Option<LogId>, StorageError> {
     verify_pages(old)?;
-    let mut log = LogBuilder::create(target, map_bytes)?;
+    create_directories(target)?;
+    let (mut votes, _none) = VoteSlots::open(target, true)?;
+    let mut log = LogBuilder::create(target, None)?;
+    let mut write = |kind: u8, bytes: &[u8]| match kind {
+        VOTE => votes.save(unseal(old, bytes)?),
+        _ => log.push(decode(old, kind, bytes)?),
+    };
     read_table(old, "meta", &mut |key, bytes| match key {
-        b"vote" => write(&mut log, old, VOTE, bytes),
-        b"purged" => write(&mut log, old, PURGE, bytes),
-        b"committed" => write(&mut log, old, COMMITTED, bytes),
+        b"vote" => write(VOTE, bytes),
+        b"purged" => write(PURGE, bytes),
+        b"committed" => write(COMMITTED, bytes),
         b"format" | b"journal" => Ok(()),
         _ => Err(corrupt(old, "its meta table has an unknown key")),
     })?;
     // Purged entries are deleted in the background, so some may remain.
     let first = read_meta::<LogId>(old, "purged")?.map_or(0, |purged| purged.index + 1);
     read_table(old, "entries", &mut |index, bytes| {
-        if index < &first.to_be_bytes()[..] { Ok(()) } else { write(&mut log, old, ENTRY, bytes) }
+        if index < &first.to_be_bytes()[..] { Ok(()) } else { write(ENTRY, bytes) }
     })?;
     for body in read_journal(old)? {
         let mut rest = &body[..];
         while let Some((&[kind, a, b, c, d], after)) = rest.split_first_chunk() {
             let split = after.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize);
             let (bytes, after) = split.ok_or_else(|| corrupt(old, "a write is truncated"))?;
-            write(&mut log, old, kind, bytes)?;
+            write(kind, bytes)?;
             rest = after;
         }
     }
-    log.finish()
+    log.finish(None)
 }
 
-fn write(log: &mut LogBuilder, old: &Path, kind: u8, bytes: &[u8]) -> Result<(), StorageError> {
-    match (kind, bytes.try_into()) {
+fn decode(old: &Path, kind: u8, bytes: &[u8]) -> Result<Write, StorageError> {
+    Ok(match (kind, bytes.try_into()) {
         (ENTRY, _) => {
             let mut entry: LogEntry = unseal(old, bytes)?;
             let index = entry.log_id.index;
@@ -83,15 +86,13 @@ fn write(log: &mut LogBuilder, old: &Path, kind: u8, bytes: &[u8]) -> Result<(),
                 *command = [&[MARK], &command[..]].concat().into();
                 OldCommand::decode(command).ok_or_else(malformed)?;
             }
-            log.append(entry_to_openraft(entry).ok_or_else(malformed)?, bytes.len())?;
+            Write::Append(vec![entry_to_openraft(entry).ok_or_else(malformed)?])
         }
-        (VOTE, _) => log.save_vote(unseal(old, bytes)?)?,
-        (TRUNCATION, Ok(first)) => log.truncate(u64::from_le_bytes(first)),
-        (PURGE, _) => log.purge(unseal(old, bytes)?),
-        (COMMITTED, _) => log.save_committed(unseal(old, bytes)?),
+        (TRUNCATION, Ok(first)) => Write::Truncate(u64::from_le_bytes(first)),
+        (PURGE, _) => Write::Purge(log_id_to_openraft(&unseal(old, bytes)?)),
+        (COMMITTED, _) => Write::SaveCommitted(log_id_to_openraft(&unseal(old, bytes)?)),
         _ => return Err(corrupt(old, "its journal has an unknown write")),
-    }
-    Ok(())
+    })
 }
 
 /// The bodies of the records that the tables lack, in order: at most two segments of 8 MiB.
@@ -100,7 +101,7 @@ fn read_journal(old: &Path) -> Result<Vec<Vec<u8>>, StorageError> {
         return Ok(Vec::new());
     };
     let (mut records, mut segment_bytes) = (BTreeMap::new(), None);
-    for path in SEGMENTS.map(|name| old.join(name)) {
+    for path in JOURNAL.map(|name| old.join(name)) {
         let mut segment = Vec::new();
         let file = File::open(&path).map(|file| Bounded::new(file, SEGMENT_BYTES_MAX));
         let read = file.and_then(|mut file| file.read_to_end(&mut segment));
@@ -141,8 +142,4 @@ fn read_meta<T: DeserializeOwned>(old: &Path, key: &str) -> Result<Option<T>, St
 
 fn unseal<T: DeserializeOwned>(old: &Path, bytes: &[u8]) -> Result<T, StorageError> {
     envelope::unseal(1, bytes).map_err(|error| StorageError::envelope("the log", old, &error))
-}
-
-pub(super) fn corrupt(old: &Path, reason: &str) -> StorageError {
-    StorageError::Corrupt { what: "the log", path: old.to_owned(), reason: reason.to_owned() }
 }

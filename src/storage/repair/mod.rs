@@ -23,6 +23,4 @@ pub use mark::DistrustMark;
 pub(super) use mark::MARK_VERSION;
 pub(super) use peer_book::PEERS_VERSION;
 pub use peer_book::PeerBook;
-pub use replace::{
-    applied_on_disk, discard_if_unused, least_index, remove_unused_states, replace_state,
-};
+pub use replace::{applied_on_disk, least_index, remove_unused_states, replace_state};

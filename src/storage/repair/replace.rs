@@ -8,7 +8,6 @@
 //!
 //! After a crash before the last step, all steps are repeated.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
@@ -16,7 +15,6 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use super::DistrustMark;
 use crate::consensus::{RaftLogId, log_id_to_openraft};
 use crate::runtime::blocking;
-use crate::storage::directory::{Joining, is_initialized};
 use crate::storage::log::{LogOptions, LogStore};
 
 use crate::storage::state::remove_leftovers;
@@ -43,39 +41,6 @@ pub async fn least_index(
 /// Blocks.
 pub fn applied_on_disk(directory: &DataDir, map_bytes: u64) -> Option<LogId> {
     summary_of(&directory.state_path(), map_bytes).ok()?.applied
-}
-
-/// Empties the directory of an initial member that has neither received an entry nor voted. Returns
-/// whether there is no data directory at `path` afterwards.
-///
-/// # Errors
-/// The directory is in use, or an I/O operation fails.
-pub async fn discard_if_unused(
-    path: &Path,
-    options: &LogOptions,
-    map_bytes: u64,
-) -> Result<bool, StorageError> {
-    let path = path.to_owned();
-    if !is_initialized(&path) {
-        return Ok(true);
-    }
-    let directory = blocking(move || DataDir::open_existing(&path)).await?;
-    let state = directory.state_path();
-    let state = blocking(move || summary_of(&state, map_bytes)).await;
-    if !state.is_ok_and(|it| it.applied.is_none()) {
-        return Ok(false);
-    }
-    // An unreadable log is repaired when the node starts.
-    let Ok(mut log) = open_log(&directory, options).await else { return Ok(false) };
-    let has_no_entry = log.get_log_state().await.is_ok_and(|state| state.last_log_id.is_none());
-    let vote = log.get_log_reader().await.read_vote().await;
-    close(log).await;
-    let is_unused =
-        has_no_entry && vote.is_ok_and(|vote| vote.is_none_or(|it| it.leader_id.term == 0));
-    if is_unused {
-        blocking(move || Joining::DISCARDED.discard(directory.path())).await?;
-    }
-    Ok(is_unused)
 }
 
 /// Removes the states that an interrupted repair left beside the current one. One of them may be

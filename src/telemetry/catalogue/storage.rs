@@ -24,7 +24,7 @@ declare! {
     DATABASE_USED_BYTES[environment] = gauge("chainfire_database_used_bytes", Unit::Bytes)
         "Bytes of the database file that hold data; the rest is free for new data.";
     DATABASE_LIMIT_BYTES[environment] = gauge("chainfire_database_limit_bytes", Unit::Bytes)
-        "Size beyond which the database file does not grow; a node that reaches it stops.";
+        "Size beyond which the database file does not grow; a node that reaches it stops. For the log, the size of its disk.";
     OPEN_READ_TRANSACTIONS[environment] = gauge("chainfire_open_read_transactions", Unit::Count)
         "Read transactions open on the database; an old one keeps its space from being reused.";
     SPACE_USED_BYTES[] = gauge("chainfire_space_used_bytes", Unit::Bytes)
@@ -51,7 +51,7 @@ declare! {
     SNAPSHOT_RECEIVED_BYTES[] = counter("chainfire_snapshot_received_bytes_total")
         "Bytes of snapshots that this node received from other nodes.";
     DAMAGE_FOUND[kind] = counter("chainfire_damage_found_total")
-        "Reads that found corruption in the state or a snapshot.";
+        "Reads that found corruption in the state or a snapshot, and starts that found it in the log.";
     SCRUBBED_BYTES[] = counter("chainfire_scrubbed_bytes_total")
         "Bytes that the scrub of the state read.";
     SCRUBS[] = counter("chainfire_scrubs_total")

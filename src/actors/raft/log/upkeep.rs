@@ -1,4 +1,4 @@
-//! Purges the log as `retention` decides, and converts its format once an upgrade is finished.
+//! Purges the log as `retention` decides, and raises its format once an upgrade is finished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,32 +11,23 @@ use crate::actors::raft::engine::{Engine, Metrics};
 use crate::config::RaftConfig;
 use crate::runtime::blocking;
 use crate::storage::log::LogStats;
-use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::command_format::COMMAND_FORMAT_5;
 
 /// How often the size of the log is checked.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
 
-/// The pause between two attempts to convert the log.
-const CONVERSION_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause between two attempts to raise the log's format.
+const FORMAT_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RaftSnapshots {
-    /// Converts the log once no member can be rolled back and the disk has space for a copy.
-    pub(in crate::actors::raft) async fn convert_log(self) {
-        let (log, state) = (self.engine.log(), self.engine.state());
-        let mut registry = state.node_registry();
-        while !log.is_converted()
-            && registry.wait_for(|it| it.written_format() >= COMMAND_FORMAT_4).await.is_ok()
-        {
-            let bytes = log.stats().map_or(0, |stats| stats.disk_bytes);
-            if bytes >= state.space(0).budget.writable / 2 {
-                tracing::warn!(
-                    bytes,
-                    "the conversion of the log needs twice this much free space; waiting"
-                );
-            } else if let Err(error) = log.convert() {
-                tracing::warn!(%error, "cannot start the conversion of the log; will retry");
-            }
-            sleep(CONVERSION_INTERVAL).await;
+    /// Switches the log to its newest format once no member can be rolled back.
+    pub(in crate::actors::raft) async fn raise_log_format(self) {
+        let mut registry = self.engine.state().node_registry();
+        while registry.wait_for(|it| it.written_format() >= COMMAND_FORMAT_5).await.is_ok() {
+            let log = self.engine.log().clone();
+            let Err(error) = blocking(move || log.use_newest_format()).await else { return };
+            tracing::warn!(%error, "cannot raise the format of the log; will retry");
+            sleep(FORMAT_INTERVAL).await;
         }
     }
 

@@ -3,7 +3,7 @@
 //! It is written when the log is opened or closed, and before segments are reused. Like the vote,
 //! it has two copies that are overwritten in order, so it needs no free space and survives the
 //! corruption of either. Each copy is one block with an envelope as its body. The block's number
-//! counts the writes.
+//! counts the writes. Only its first sector ever changes, so a power cut cannot tear it.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -46,13 +46,16 @@ pub(super) struct Control {
 pub(super) struct ControlFiles {
     paths: [PathBuf; 2],
     number: u64,
+    /// Whether a copy was corrupt or missing when they were opened.
+    pub(super) was_damaged: bool,
 }
 
 impl ControlFiles {
-    pub(super) fn create(directory: &Path, control: &Control) -> Result<Self, StorageError> {
-        let (paths, block) = (control_paths(directory), encode(1, control));
-        paths.iter().try_for_each(|path| durable_file::replace(path, &block))?;
-        Ok(Self { paths, number: 1 })
+    pub(super) fn create(directory: &Path, control: &Control) -> Result<(), StorageError> {
+        control_paths(directory).iter().try_for_each(|path| {
+            crash_point("log.create");
+            durable_file::replace(path, &encode(1, control))
+        })
     }
 
     /// Reads the newer copy, and repairs a corrupt one.
@@ -67,7 +70,7 @@ impl ControlFiles {
             tracing::warn!(path = %path.display(), "restored a damaged control file from its copy");
             durable_file::replace(path, &encode(number, &control))?;
         }
-        Ok((Self { paths, number }, control))
+        Ok((Self { paths, number, was_damaged: found.contains(&None) }, control))
     }
 
     pub(super) fn write(&mut self, control: &Control) -> Result<(), StorageError> {
@@ -107,13 +110,30 @@ fn encode(number: u64, control: &Control) -> Vec<u8> {
     envelope::seal_into(&mut block, LOG_FORMAT, control);
     let bytes = (block.len() - HEADER_BYTES) as u32;
     block.resize(BLOCK_BYTES, 0);
-    block::seal(&mut block, &Header { salt: 0, number, ordinal: 0, bytes, last: None });
+    block::seal(&mut block, &Header { number, bytes, ..Header::default() });
     block
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_largest_control_record_fits_into_one_sector() {
+        let (most, id) = (u64::MAX, Some(LogId { term: u64::MAX, index: u64::MAX }));
+        let control = Control {
+            segment_blocks: most,
+            salt: most,
+            start: most,
+            end: most,
+            is_closed: true,
+            purged: id,
+            last: id,
+            committed: id,
+            lost: Some(LostRecord { last: id }),
+        };
+        assert_eq!(encode(most, &control)[512..], [0; BLOCK_BYTES - 512]);
+    }
 
     #[test]
     fn the_bytes_of_a_control_file_are_pinned() {

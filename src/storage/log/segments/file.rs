@@ -11,10 +11,12 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::failpoint::{Fault, planted};
 use crate::storage::environment::disk_space;
 use crate::storage::log::block::{self, AlignedBuffer, BLOCK_BYTES, Block, DIRECT, Header};
 use crate::storage::{StorageError, durable_file};
 
+pub(in crate::storage::log) const CONTROL_FILES: [&str; 2] = ["control.0", "control.1"];
 const SEGMENT_PREFIX: &str = "segment.";
 const CONTROL_PREFIX: &str = "control.";
 const LOST_PREFIX: &str = "segment.lost.";
@@ -93,19 +95,25 @@ impl Layout {
     pub(super) fn keep_lost<'a>(&self, segments: impl Iterator<Item = &'a u64> + Clone) {
         let bytes = (segments.clone().count() as u64 + 1) * self.segment_bytes();
         if !disk_space(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
+            tracing::warn!(
+                path = %self.directory.display(), segments = segments.count(), needed_bytes = 2 * bytes,
+                "deleting the log segments from the damage on: the disk has no space to keep them"
+            );
             return;
         }
         for (ordinal, segment) in segments.enumerate() {
             let (from, to) =
                 (self.path(*segment), self.directory.join(format!("{LOST_PREFIX}{segment:010}")));
             let kept = match ordinal {
-                _ if to.exists() => continue,
+                _ if to.exists() => Err(io::Error::other("an earlier copy is kept instead")),
                 // The log continues in this one.
                 0 => fs::copy(from, &to).and_then(|_| File::open(&to)?.sync_all()),
                 _ => fs::hard_link(from, &to),
             };
-            if let Err(error) = kept {
-                tracing::warn!(path = %to.display(), %error, "cannot keep a damaged log segment");
+            let path = to.display();
+            match kept {
+                Ok(()) => tracing::warn!(%path, "kept a log segment that may hold lost entries"),
+                Err(error) => tracing::warn!(%path, %error, "cannot keep a damaged log segment"),
             }
         }
     }
@@ -114,7 +122,34 @@ impl Layout {
         let mut lost = with_descriptor(|| names(&self.directory))?
             .into_iter()
             .filter(|name| name.starts_with(LOST_PREFIX));
-        lost.try_for_each(|name| durable_file::remove(&self.directory.join(name)))
+        lost.try_for_each(|name| {
+            let path = self.directory.join(name);
+            tracing::info!(
+                path = %path.display(), "deleting a kept log segment: the lost entries are recovered"
+            );
+            durable_file::remove(&path)
+        })
+    }
+
+    /// Decides what the block at `position` holds.
+    fn classify<'a>(&self, bytes: &'a [u8], position: u64, salt_min: u64) -> BlockContent<'a> {
+        let is_earlier = |other: u64| {
+            other == 0 || other < position && (position - other).is_multiple_of(self.segment_blocks)
+        };
+        let has_earlier_stamp = || block::stamps(bytes, self.salt).any(is_earlier);
+        let Block::Valid(header, contents) = block::read(bytes) else {
+            let is_torn = has_earlier_stamp() && !planted(Fault::TornWriteIsDamage);
+            return if is_torn { BlockContent::Stale } else { BlockContent::Damaged };
+        };
+        match header.number.saturating_add(header.ordinal.into()) {
+            _ if header.salt >> 32 != self.salt >> 32 => BlockContent::Damaged,
+            at if at == position && header.salt >= salt_min => {
+                BlockContent::Written(header, contents)
+            }
+            at if is_earlier(at) && has_earlier_stamp() => BlockContent::Blank,
+            at if is_earlier(at) || at == position => BlockContent::Stale,
+            _ => BlockContent::Damaged,
+        }
     }
 
     /// Describes an unusable block for the operator.
@@ -145,16 +180,16 @@ pub(in crate::storage::log) fn is_block_damage(error: &StorageError) -> bool {
 }
 
 pub(super) fn control_paths(directory: &Path) -> [PathBuf; 2] {
-    [0, 1].map(|copy| directory.join(format!("{CONTROL_PREFIX}{copy}")))
+    CONTROL_FILES.map(|name| directory.join(name))
 }
 
-/// Returns whether any file of this format is in `directory`.
-pub(in crate::storage::log) fn exist(directory: &Path) -> Result<bool, StorageError> {
-    Ok(!names(directory)?.is_empty())
+/// Returns whether any complete file of this format is in `directory`.
+pub(in crate::storage) fn exist(directory: &Path) -> Result<bool, StorageError> {
+    Ok(names(directory)?.iter().any(|name| !name.ends_with(durable_file::UNFINISHED_SUFFIX)))
 }
 
 /// Durably removes all files of this format, the control files first.
-pub(in crate::storage::log) fn remove_all(directory: &Path) -> Result<(), StorageError> {
+pub(in crate::storage) fn remove_all(directory: &Path) -> Result<(), StorageError> {
     let names = names(directory)?;
     names.iter().try_for_each(|name| durable_file::remove(&directory.join(name)))?;
     if names.is_empty() { Ok(()) } else { durable_file::sync_directory(directory) }
@@ -193,7 +228,10 @@ pub(super) fn with_descriptor<T>(
 pub(super) enum BlockContent<'a> {
     /// Part of a record that was written there.
     Written(Header, &'a [u8]),
-    /// A filler, or a block left by an earlier use of the file or by an abandoned record.
+    /// A stamped filler, or a stamped block from an earlier use of the file.
+    Blank,
+    /// Any other block that holds nothing acknowledged: it is torn, abandoned or lacks stamps. A
+    /// record must not be written over it.
     Stale,
     /// A corrupt, misplaced or missing block.
     Damaged,
@@ -256,16 +294,7 @@ impl BlockIo {
         }
         let skipped = (position - self.buffered.start) as usize;
         let bytes = &self.buffer.blocks(skipped + 1)[skipped * BLOCK_BYTES..];
-        let Block::Valid(header, body) = block::read(bytes) else {
-            return Ok(BlockContent::Damaged);
-        };
-        Ok(match position.checked_sub(header.number.saturating_add(header.ordinal.into())) {
-            _ if header.salt >> 32 != self.layout.salt >> 32 => BlockContent::Damaged,
-            _ if header.number == 0 => BlockContent::Stale,
-            Some(0) if header.salt >= salt_min => BlockContent::Written(header, body),
-            Some(age) if age.is_multiple_of(self.layout.segment_blocks) => BlockContent::Stale,
-            _ => BlockContent::Damaged,
-        })
+        Ok(self.layout.classify(bytes, position, salt_min))
     }
 
     fn transfer(

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::control::Control;
 use crate::consensus::{log_id_from_openraft, log_id_to_openraft};
-use crate::storage::log::block::{BODY_BYTES, blocks_of};
+use crate::storage::log::block::{BlockFormat, Header};
 use crate::storage::log::entry_layout;
 use crate::storage::log::record::{Item, take_item};
 use crate::storage::log::recovered::Recovered;
@@ -21,9 +21,10 @@ const EXTENT_BYTES: u32 = 64 << 10;
 pub(super) struct Extent {
     /// Their indexes. The bytes may include later entries that were truncated.
     pub(super) entries: Range<u64>,
-    /// The position and the salt of the record.
+    /// The position, the salt and the format of the record.
     pub(super) record: u64,
     pub(super) salt: u64,
+    pub(super) format: BlockFormat,
     /// Their byte range in the record's body.
     pub(super) bytes: Range<u32>,
 }
@@ -31,8 +32,9 @@ pub(super) struct Extent {
 impl Extent {
     /// Returns the positions of its blocks.
     pub(super) fn positions(&self) -> Range<u64> {
-        let first = self.bytes.start as usize / BODY_BYTES;
-        self.record + first as u64..self.record + blocks_of(self.bytes.end as usize) as u64
+        let first = self.bytes.start as usize / self.format.body_bytes();
+        self.record + first as u64
+            ..self.record + self.format.blocks_of(self.bytes.end as usize) as u64
     }
 }
 
@@ -44,6 +46,8 @@ pub(super) struct Index {
     extents: VecDeque<Extent>,
     /// The size of the extents.
     pub(super) entry_bytes: u64,
+    /// All records from this position on are stamped.
+    pub(super) stamped_from: u64,
 }
 
 impl Index {
@@ -56,11 +60,12 @@ impl Index {
             is_closed: false,
             ..*control
         };
-        Self { state, extents: VecDeque::new(), entry_bytes: 0 }
+        Self { state, extents: VecDeque::new(), entry_bytes: 0, stamped_from: control.start }
     }
 
-    /// Adds the next record, after which the log ends at `last`. Returns `None` if it is malformed.
-    pub(super) fn apply(&mut self, body: &[u8], salt: u64, last: Option<LogId>) -> Option<()> {
+    /// Adds the next record. Returns `None` if it is malformed.
+    pub(super) fn apply(&mut self, body: &[u8], header: Header) -> Option<()> {
+        let Header { format, salt, last, .. } = header;
         let (mut rest, offset) = (body, |rest: &[u8]| (body.len() - rest.len()) as u32);
         while !rest.is_empty() {
             let start = offset(rest);
@@ -71,6 +76,7 @@ impl Index {
                         entries: index..index.checked_add(1)?,
                         record: self.state.end,
                         salt,
+                        format,
                         bytes: start..offset(rest),
                     });
                 }
@@ -90,7 +96,10 @@ impl Index {
             self.entry_bytes -= purged.bytes.len() as u64;
         }
         self.state.last = self.or_purged(last);
-        self.state.end += blocks_of(body.len()) as u64;
+        self.state.end += header.blocks() as u64;
+        if format == BlockFormat::Plain {
+            self.stamped_from = self.state.end;
+        }
         self.state.start = self.extents.front().map_or(self.state.end, |first| first.record);
         Some(())
     }
@@ -148,7 +157,7 @@ impl Index {
     pub(super) fn locate(&self, range: &Range<u64>, bytes_max: usize) -> Vec<Extent> {
         let first = self.extents.partition_point(|it| it.entries.end <= range.start);
         let origin = self.extents.get(first).map_or(0, |it| it.positions().start);
-        let limit = origin + blocks_of(bytes_max) as u64;
+        let limit = origin + BlockFormat::Stamped.blocks_of(bytes_max) as u64;
         let is_wanted = |it: &&Extent| it.entries.start < range.end && it.positions().start < limit;
         self.extents.range(first..).take_while(is_wanted).cloned().collect()
     }
@@ -164,5 +173,5 @@ impl Index {
 /// Indexes arbitrary bytes as a record. Only a panic is a failure.
 #[cfg(fuzzing)]
 pub(in crate::storage::log) fn fuzz_body(body: &[u8]) {
-    let _ = Index::empty(&Control::default()).apply(body, 0, None);
+    let _ = Index::empty(&Control::default()).apply(body, Header::default());
 }

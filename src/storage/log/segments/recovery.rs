@@ -3,7 +3,7 @@
 //! | where the next record would be | meaning |
 //! |---|---|
 //! | anything, while the control file or a later record proves that it was durable | a loss |
-//! | a stale block among its blocks | the end: it was never acknowledged |
+//! | a block or a sector that it did not overwrite | the end: it was never acknowledged |
 //! | a corrupt block, after a clean shutdown at that position | the end |
 //! | any other corrupt block | a loss: it may have been acknowledged |
 //!
@@ -27,8 +27,10 @@ use crate::types::LogId;
 pub(super) struct Recovery {
     /// Its salt is above that of every block.
     pub(super) index: Index,
-    /// Whether the blocks after the end must be replaced.
+    /// Whether corruption was found.
     pub(super) is_damaged: bool,
+    /// Whether the blocks after the end must be replaced, because some may not be blank.
+    pub(super) needs_clearing: bool,
     /// The position of the last record. A killed process may have left it unsynced.
     pub(super) last_record: u64,
 }
@@ -62,6 +64,8 @@ struct Scanner<'a> {
     control: &'a Control,
     segments: &'a BTreeSet<u64>,
     salt_max: u64,
+    /// Whether a block after the intact records is neither blank nor corrupt.
+    has_leftovers: bool,
     body: Vec<u8>,
 }
 
@@ -73,7 +77,14 @@ pub(super) fn recover(
     applied: &dyn Fn() -> Option<LogId>,
 ) -> Result<Recovery, StorageError> {
     let (io, path) = (BlockIo::new(layout.clone()), layout.directory.display());
-    let mut scanner = Scanner { io, control, segments, salt_max: control.salt, body: Vec::new() };
+    let mut scanner = Scanner {
+        io,
+        control,
+        segments,
+        salt_max: control.salt,
+        has_leftovers: false,
+        body: Vec::new(),
+    };
     let mut run = scanner.replay(control)?;
     let survey = scanner.survey(run.index.state.end)?;
     let loss = scanner.loss(&run, &survey);
@@ -105,7 +116,9 @@ pub(super) fn recover(
         return Err(StorageError::MissingEntry { index, path: layout.directory.clone() });
     }
     index.state.salt = scanner.salt_max + 1;
-    Ok(Recovery { index, is_damaged: loss.or(survey.damaged).is_some(), last_record })
+    let is_damaged = loss.or(survey.damaged).is_some();
+    let needs_clearing = is_damaged || scanner.has_leftovers;
+    Ok(Recovery { index, is_damaged, needs_clearing, last_record })
 }
 
 impl Scanner<'_> {
@@ -115,10 +128,14 @@ impl Scanner<'_> {
         Ok(match self.io.read(position, salt_min)? {
             BlockContent::Written(header, part) => {
                 self.salt_max = self.salt_max.max(header.salt);
-                self.body.extend_from_slice(part);
+                header.format.read_body(part, &mut self.body);
                 Ok(header)
             }
-            BlockContent::Stale => Err(Stop::Stale),
+            BlockContent::Blank => Err(Stop::Stale),
+            BlockContent::Stale => {
+                self.has_leftovers = true;
+                Err(Stop::Stale)
+            }
             BlockContent::Damaged => Err(Stop::Damaged(position)),
         })
     }
@@ -161,7 +178,7 @@ impl Scanner<'_> {
                 Ok(header) if header.salt >= salt => header,
                 other => break other.err().unwrap_or(Stop::Stale),
             };
-            index.apply(&self.body, header.salt, header.last).ok_or_else(|| {
+            index.apply(&self.body, header).ok_or_else(|| {
                 let error = newer_write(&self.body).unwrap_or(EnvelopeError::Malformed);
                 StorageError::envelope("a log record", &self.io.layout.directory, &error)
             })?;
@@ -184,6 +201,7 @@ impl Scanner<'_> {
             for position in positions.start.max(from)..positions.end {
                 match self.first_block(position)? {
                     Ok(header) => {
+                        self.has_leftovers = true;
                         survey.durable = survey.durable.max(header.number);
                         survey.last = survey.last.max(header.last);
                         end = end.max(header.number + header.blocks() as u64);
@@ -223,10 +241,12 @@ impl Scanner<'_> {
     ) -> Result<Option<Run>, StorageError> {
         let (mut start, mut found) = (run.index.state.end + 1, None);
         let purged = run.index.or_purged(applied);
+        // A record before the corruption may have cleared the loss that the control file has.
+        let mut lost = run.index.state.lost;
         while purged.is_some() && start <= survey.durable {
             if start == self.control.end || self.record(start)?.is_ok() {
-                let later = self.replay(&Control { start, purged, ..*self.control })?;
-                start = later.index.state.end;
+                let later = self.replay(&Control { start, purged, lost, ..*self.control })?;
+                (start, lost) = (later.index.state.end, later.index.state.lost);
                 if later.index.first_missing().is_none() {
                     found = Some(later);
                 }

@@ -15,7 +15,7 @@ use crate::consensus::RaftEntry;
 use crate::entropy;
 use crate::failpoint::crash_point;
 use crate::storage::environment::disk_space;
-use crate::storage::log::block::{BLOCK_BYTES, BODY_BYTES};
+use crate::storage::log::block::{BLOCK_BYTES, BlockFormat};
 use crate::storage::log::entry_layout;
 use crate::storage::log::record::{Item, take_item};
 use crate::storage::log::recovered::{LostRecord, Recovered};
@@ -34,10 +34,12 @@ pub(in crate::storage::log) fn size_on(disk_bytes: u64, bytes_max: usize) -> u64
     (bytes_max as u64).min(disk_bytes / DISK_PARTS)
 }
 
-/// A log in format 3.
+/// The durable part of an open log.
 #[derive(Debug)]
 pub(in crate::storage::log) struct Segments {
     pub(super) layout: Layout,
+    /// Whether corruption was found when the log was opened.
+    pub(in crate::storage::log) was_damaged: bool,
     /// The first segment when the log was opened.
     first_segment: u64,
     /// Never held during I/O.
@@ -49,6 +51,8 @@ pub(in crate::storage::log) struct Segments {
 #[derive(Debug)]
 pub(super) struct SeriesState {
     pub(super) index: Index,
+    /// The format of new records.
+    pub(super) format: BlockFormat,
     /// The segments that exist durably.
     files: Range<u64>,
     /// The first position of each read in progress.
@@ -65,31 +69,26 @@ pub(in crate::storage::log) struct PlannedRead {
 }
 
 impl Segments {
-    /// Replaces any segments in `directory` with an empty log that starts after `purged`. It
-    /// reports lost entries until a record clears the loss, so an unfinished log is never trusted.
+    /// Replaces any segments in `directory` with an empty, closed log that starts after `purged`.
+    /// The log exists once its first control file does: after a crash, `open` adds the other files.
     pub(in crate::storage::log) fn create(
         directory: &Path,
         segment_bytes: usize,
         purged: Option<LogId>,
-    ) -> Result<Self, StorageError> {
+        lost: Option<LostRecord>,
+    ) -> Result<(), StorageError> {
         remove_all(directory)?;
         let bytes = size_on(disk_space(directory)?.total_bytes, segment_bytes);
         let segment_blocks = (bytes / BLOCK_BYTES as u64).max(2);
         let salt = entropy::draw::<u64>() << 32;
         let layout = Layout { directory: directory.to_owned(), segment_blocks, salt };
         // No record has the number 0.
-        let (start, lost) = (layout.positions(1).start, Some(LostRecord { last: None }));
-        let index = Index::empty(&Control {
-            segment_blocks,
-            salt,
-            start,
-            purged,
-            lost,
-            ..Control::default()
-        });
-        layout.create(1)?;
-        let control = ControlFiles::create(directory, &index.state)?;
-        Ok(Self::new(layout, index, 1..2, control))
+        let start = layout.positions(1).start;
+        let empty = Control { segment_blocks, salt, start, purged, lost, ..Control::default() };
+        let closed = Control { is_closed: true, ..Index::empty(&empty).state };
+        ControlFiles::create(directory, &closed)?;
+        crash_point("log.create");
+        layout.create(1)
     }
 
     /// Reads the whole log, and prepares it for writing. `applied` is called only if corruption is
@@ -102,46 +101,50 @@ impl Segments {
         let Control { segment_blocks, salt, .. } = found;
         let mut layout = Layout { directory: directory.to_owned(), segment_blocks, salt };
         let listed = layout.list()?;
-        let Recovery { index, is_damaged, last_record } =
+        let Recovery { index, is_damaged, needs_clearing, last_record } =
             recover(&layout, &found, &listed, applied)?;
         let Control { start, end, salt, .. } = index.state;
         layout.salt = salt;
         let mut files = layout.segment(start)..layout.segment(end) + 1;
-        if last_record < end && found.end < end {
-            let mut io = BlockIo::new(layout.clone());
-            let mut unsynced = layout.segment(last_record)..=layout.segment(end - 1);
-            unsynced.try_for_each(|segment| io.sync(layout.positions(segment).start))?;
+        // A killed process may not have synced its last record, or the fillers of its repair.
+        let mut io = BlockIo::new(layout.clone());
+        let unsynced = if found.end < end { last_record } else { end };
+        for segment in listed.range(layout.segment(unsynced)..files.end) {
+            io.sync(layout.positions(*segment).start)?;
         }
         // Mark the log as closed during the repair, so that an interrupted repair is not mistaken
         // for another loss.
-        control.write(&Control { is_closed: is_damaged, ..index.state })?;
+        control.write(&Control { is_closed: needs_clearing, ..index.state })?;
         if is_damaged && index.state.lost.is_some() {
             layout.keep_lost(listed.range(layout.segment(end)..));
         } else if index.state.lost.is_none() {
             layout.remove_lost()?;
         }
         for segment in listed {
-            if segment == files.end && !is_damaged {
+            if segment == files.end && !needs_clearing {
                 files.end += 1;
             } else if !files.contains(&segment) {
                 durable_file::remove(&layout.path(segment))?;
             }
         }
-        if is_damaged {
+        // The later segments must be gone before the evidence that they need clearing is.
+        durable_file::sync_directory(directory)?;
+        if needs_clearing {
+            tracing::info!(path = %directory.display(), "clearing the log after its last complete record");
             crash_point("log.repair");
             layout.clear_from(end)?;
-        }
-        durable_file::sync_directory(directory)?;
-        if is_damaged {
+            durable_file::sync_directory(directory)?;
             control.write(&index.state)?;
         }
-        Ok(Self::new(layout, index, files, control))
+        let (was_damaged, first_segment) = (is_damaged || control.was_damaged, files.start);
+        let series = SeriesState { index, format: BlockFormat::Plain, files, pins: Vec::new() };
+        let (series, control) = (Mutex::new(series), Mutex::new(control));
+        Ok(Self { layout, was_damaged, first_segment, series, control })
     }
 
-    fn new(layout: Layout, index: Index, files: Range<u64>, control: ControlFiles) -> Self {
-        let first_segment = files.start;
-        let series = Mutex::new(SeriesState { index, files, pins: Vec::new() });
-        Self { layout, first_segment, series, control: Mutex::new(control) }
+    /// Stamps the sectors of all further records, so that their segments can be reused.
+    pub(in crate::storage::log) fn stamp_records(&self) {
+        self.series.lock().format = BlockFormat::Stamped;
     }
 
     /// Returns the bounds and the metadata of the durable log.
@@ -237,6 +240,7 @@ impl Segments {
         let (state, mut files) = (series.index.state, series.files.clone());
         let pinned = series.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
         let purged = files.start..layout.segment(pinned.fold(state.start, u64::min));
+        let stamped_from = series.index.stamped_from;
         drop(series);
         if purged.is_empty() {
             return Ok(false);
@@ -254,6 +258,7 @@ impl Segments {
             // corruption in it.
             if files.end - layout.segment(state.end) <= SPARE_SEGMENTS_MAX
                 && segment != self.first_segment
+                && layout.positions(segment).start >= stamped_from
                 && is_intact(&path)
             {
                 let renamed = fs::rename(&path, layout.path(files.end));
@@ -269,10 +274,13 @@ impl Segments {
         Ok(true)
     }
 
-    /// Records that no record follows.
-    pub(super) fn close(&self) -> Result<(), StorageError> {
+    /// Records that no record follows, and which entries are `lost`.
+    pub(in crate::storage::log) fn close(
+        &self,
+        lost: Option<LostRecord>,
+    ) -> Result<(), StorageError> {
         let state = self.series.lock().index.state;
-        self.control.lock().write(&Control { is_closed: true, ..state })
+        self.control.lock().write(&Control { is_closed: true, lost, ..state })
     }
 }
 
@@ -288,12 +296,12 @@ impl PlannedRead {
                     BlockContent::Written(header, part)
                         if (header.number, header.salt) == (extent.record, extent.salt) =>
                     {
-                        body.extend_from_slice(part)
+                        extent.format.read_body(part, &mut body)
                     }
                     _ => return Err(self.io.layout.damage(position)),
                 }
             }
-            let mut rest = &body[extent.bytes.start as usize % BODY_BYTES..];
+            let mut rest = &body[extent.bytes.start as usize % extent.format.body_bytes()..];
             for index in extent.entries.start..extent.entries.end.min(self.range.end) {
                 let Some(Item::Entry(bytes)) = take_item(&mut rest) else {
                     return Err(StorageError::MissingEntry { index, path });

@@ -12,6 +12,7 @@ use super::series::Segments;
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::runtime::panic_point;
+use crate::storage::log::block::Header;
 use crate::storage::log::record::Record;
 use crate::storage::{FatalSink, StorageError, StorageHooks};
 
@@ -25,15 +26,22 @@ pub(in crate::storage::log) struct SegmentWriter {
 }
 
 impl SegmentWriter {
+    /// Returns a writer without the second thread.
+    pub(in crate::storage::log) fn new(segments: Segments) -> Self {
+        let io = BlockIo::new(segments.layout.clone());
+        Self { segments: Arc::new(segments), io, maintenance: None }
+    }
+
     pub(in crate::storage::log) fn start(
         segments: Segments,
         fatal: &FatalSink,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
-        let (io, segments) = (BlockIo::new(segments.layout.clone()), Arc::new(segments));
-        let ((wake, woken), maintained) = (mpsc::sync_channel(1), Arc::clone(&segments));
+        let mut writer = Self::new(segments);
+        let ((wake, woken), maintained) = (mpsc::sync_channel(1), Arc::clone(&writer.segments));
         let thread = fatal.run_job(THREAD_NAME, move || maintain(&maintained, &woken, &*hooks))?;
-        Ok(Self { segments, io, maintenance: Some((wake, thread)) })
+        writer.maintenance = Some((wake, thread));
+        Ok(writer)
     }
 
     pub(in crate::storage::log) fn segments(&self) -> &Arc<Segments> {
@@ -43,8 +51,11 @@ impl SegmentWriter {
     /// Returns when the record is durable. After a failure its outcome is unknown.
     pub(in crate::storage::log) fn write(&mut self, record: &Record) -> Result<(), StorageError> {
         let (segments, layout) = (&self.segments, &self.segments.layout);
-        let number = segments.series.lock().index.state.end;
-        let (mut position, end) = (number, number + record.blocks() as u64);
+        let series = segments.series.lock();
+        let number = series.index.state.end;
+        let header = record.header(series.format, layout.salt, number);
+        drop(series);
+        let (mut position, end) = (number, number + header.blocks() as u64);
         segments.allocate(end)?;
         while position < end {
             let (ordinal, blocks) =
@@ -53,15 +64,12 @@ impl SegmentWriter {
                 crash_point("log.between_segments");
             }
             self.io.write(position, blocks, |bytes| {
-                record.encode_from(ordinal, bytes, layout.salt, number)
+                record.encode(Header { ordinal, ..header }, bytes)
             })?;
             position += blocks;
         }
         let mut series = segments.series.lock();
-        series
-            .index
-            .apply(record.body(), layout.salt, record.last())
-            .expect("a new record is well formed");
+        series.index.apply(record.body(), header).expect("a new record is well formed");
         if let Some((wake, _)) =
             self.maintenance.as_ref().filter(|_| segments.needs_maintenance(&series))
         {
@@ -74,7 +82,7 @@ impl SegmentWriter {
     pub(in crate::storage::log) fn close(self) -> Result<(), StorageError> {
         let segments = Arc::clone(&self.segments);
         drop(self);
-        segments.close()
+        segments.close(segments.recovered().lost)
     }
 }
 
@@ -94,7 +102,7 @@ fn maintain(segments: &Segments, woken: &Receiver<()>, hooks: &dyn StorageHooks)
     for () in woken {
         let (started, outcome) = (clock::monotonic(), segments.maintain());
         match &outcome {
-            Ok(true) => hooks.log_checkpointed(0, started.elapsed().as_secs_f64()),
+            Ok(true) => hooks.log_checkpointed(started.elapsed().as_secs_f64()),
             Err(error) if !was_failing => tracing::warn!(%error, "cannot prepare a log segment"),
             _ => {}
         }

@@ -82,7 +82,7 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
         log_file: on_disk(&[LOG]),
-        log_overhead: overhead_bytes(&directory.join(LOG), disk.total_bytes),
+        log_overhead: overhead_bytes(disk.total_bytes),
         fixed_files: on_disk(&[RESERVE]),
         audit_files: on_disk(&[
             AUDIT,

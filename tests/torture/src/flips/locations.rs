@@ -9,6 +9,9 @@ use crate::nemesis::{FileKind, files};
 use crate::random::Rng;
 
 const BLOCK_BYTES: usize = 4096;
+const SECTOR_BYTES: usize = 512;
+/// Each sector of a log block ends with a stamp.
+const STAMP_BYTES: usize = 12;
 
 /// The location of one bit.
 #[derive(Clone, Debug)]
@@ -96,7 +99,7 @@ fn log_start(dir: &Path) -> Result<u64, String> {
     Ok(varint.iter().rfold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
 }
 
-/// Returns the blocks of the records from `first` on, each without its trailing zeros.
+/// Returns the blocks of the records from `first` on, each without the zeros that pad it.
 fn records_from(bytes: &[u8], first: u64) -> Vec<Range<usize>> {
     let mut ranges = vec![];
     for (i, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
@@ -104,8 +107,12 @@ fn records_from(bytes: &[u8], first: u64) -> Vec<Range<usize>> {
         if u64::from_le_bytes(block[16..24].try_into().expect("8 bytes")) < first {
             continue;
         }
-        let used = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let is_data =
+            |at: &usize| block[*at] != 0 && at % SECTOR_BYTES < SECTOR_BYTES - STAMP_BYTES;
+        let used = (0..block.len()).rfind(is_data).map_or(0, |last| last + 1);
         ranges.push(start..start + used);
+        let ends = (SECTOR_BYTES..=block.len()).step_by(SECTOR_BYTES).filter(|end| *end > used);
+        ranges.extend(ends.map(|end| start + end - STAMP_BYTES..start + end));
     }
     ranges
 }

@@ -11,9 +11,9 @@ use crate::cluster::{Cluster, ExitOutcome};
 use crate::random::Rng;
 
 pub const BLOCK_BYTES: u64 = 4096;
-/// The magic that follows the checksum of a log block. A salt and the record's number come next
-/// (see docs/formats.md).
-const JOURNAL_MAGIC: &[u8] = b"CFJ2";
+/// The magic that follows the checksum of a log block. The format's digit, a salt and the record's
+/// number come next (see docs/formats.md).
+const JOURNAL_MAGIC: &[u8] = b"CFJ";
 
 /// The kinds of files in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub fn newest_blocks(dir: &Path) -> Vec<(PathBuf, u64)> {
             let number = bytes
                 .get(16..24)
                 .map_or(0, |word| u64::from_le_bytes(word.try_into().expect("8 bytes")));
-            if number > 0 && bytes.get(4..8) == Some(JOURNAL_MAGIC) {
+            if number > 0 && bytes.get(4..7) == Some(JOURNAL_MAGIC) {
                 found.push((number, path.clone(), block));
             }
         }

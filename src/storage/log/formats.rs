@@ -4,32 +4,22 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use super::meta_layout::{self, FormatRecord, LOG_FORMAT_VERSION, LogRecord, MetaRecord};
+use super::block::{BLOCK_BYTES, BlockFormat};
+use super::segments;
+use super::vote::{CFV1, FILES};
 use crate::storage::StorageError;
-use crate::storage::log::block::{BLOCK_BYTES, CFJ2};
-use crate::storage::log::vote::{CFV1, FILES};
-use crate::storage::pages::read_record;
+use crate::storage::names::JOURNAL;
 
-/// Fails if the vote, the journal or the tables have a newer format, or the tables are unreadable.
+/// Fails if a file of the log has a newer format, or is unreadable.
 pub(in crate::storage) fn check_formats(directory: &Path) -> Result<(), StorageError> {
+    segments::check_format(directory)?;
     for name in FILES {
         check_magic("the vote", &directory.join(name), CFV1)?;
     }
-    for name in ["journal.0", "journal.1"] {
-        check_magic("the journal", &directory.join(name), CFJ2)?;
+    for name in JOURNAL {
+        check_magic("the journal", &directory.join(name), BlockFormat::Plain.magic())?;
     }
-    match record(directory)? {
-        Some(FormatRecord(found)) if found > LOG_FORMAT_VERSION => {
-            let (what, path) = ("the log", directory.to_owned());
-            Err(StorageError::NewerFormat { what, path, found, newest: LOG_FORMAT_VERSION })
-        }
-        _ => record::<LogRecord>(directory).map(drop),
-    }
-}
-
-fn record<R: MetaRecord>(directory: &Path) -> Result<Option<R>, StorageError> {
-    let bytes = read_record(directory, "meta", R::KEY.as_bytes())?;
-    bytes.map(|bytes| meta_layout::decode(directory, &bytes)).transpose()
+    Ok(())
 }
 
 /// In every format these files start with a checksum of the rest of their first block, three

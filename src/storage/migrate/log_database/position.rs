@@ -4,25 +4,24 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// The number of segments. One is written while the other is checkpointed.
-pub(super) const SEGMENTS: usize = 2;
+use crate::storage::names::JOURNAL;
+
+/// The number of segments, which were written in turn.
+pub(super) const SEGMENTS: usize = JOURNAL.len();
 
 /// The block of a segment's first record, which follows the header.
 pub(super) const FIRST_BLOCK: u32 = 1;
 
 /// The position of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::storage::log) struct JournalPosition {
+pub(super) struct JournalPosition {
     /// The segment.
-    pub(in crate::storage::log) segment: u32,
+    pub(super) segment: u32,
     /// The block in it.
-    pub(in crate::storage::log) block: u32,
+    pub(super) block: u32,
 }
 
 impl JournalPosition {
-    /// The position of the first record.
-    pub(in crate::storage::log) const FIRST: Self = Self { segment: 0, block: FIRST_BLOCK };
-
     /// Returns the position of the first record in the other segment.
     pub(super) fn other_segment(self) -> Self {
         Self { segment: (self.segment + 1) % SEGMENTS as u32, block: FIRST_BLOCK }
@@ -37,5 +36,5 @@ impl JournalPosition {
 
 /// Returns the path of a segment.
 pub(super) fn segment_path(directory: &Path, number: usize) -> PathBuf {
-    directory.join(format!("journal.{number}"))
+    directory.join(JOURNAL[number])
 }

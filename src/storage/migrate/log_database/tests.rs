@@ -3,20 +3,22 @@
 //! Every corruption test checks the same rule. An acknowledged write is either replayed or reported
 //! as lost. A torn write is neither replayed nor reported.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::recovery::Loss;
-use super::*;
+use super::journal::{Loss, Replay, later_run, replay};
+use super::meta_layout::JournalRecord;
+use super::position::{JournalPosition, SEGMENTS, segment_path};
 use crate::consensus::{EncodedCommands, RaftEntry, RaftLogId};
-use crate::storage::log::database::meta_layout::JournalRecord;
-use crate::storage::log::record::decode_body;
-use crate::storage::log::write::Write;
+use crate::storage::log::Write;
+use crate::storage::log::block::{self, BLOCK_BYTES, BlockFormat, HEADER_BYTES, Header};
+use crate::storage::log::record::{Record, decode_body};
 use crate::types::LogId;
 
 const SALT: u64 = 0x0102_0304_0506_0708;
+const FIRST: JournalPosition = JournalPosition { segment: 0, block: 1 };
 
 fn entry(index: u64, payload: &[u8]) -> RaftEntry {
     RaftEntry {
@@ -33,10 +35,30 @@ fn last(index: u64) -> Option<LogId> {
     Some(LogId { term: 1, index })
 }
 
-/// A journal that is written in the same way as by the writer thread, with a model of the tables.
+fn encode(record: &Record, salt: u64, number: u64) -> Vec<u8> {
+    let header = record.header(BlockFormat::Plain, salt, number);
+    let mut blocks = vec![0; header.blocks() * BLOCK_BYTES];
+    record.encode(header, &mut blocks);
+    blocks
+}
+
+/// Writes the header of each segment, as a start did. Existing records stay.
+fn begin_run(directory: &Path, bytes: usize, salt: u64) {
+    for number in 0..SEGMENTS {
+        let path = segment_path(directory, number);
+        let mut segment = std::fs::read(&path).unwrap_or_else(|_| block::fillers(bytes, salt));
+        segment[HEADER_BYTES] = 1;
+        let header = Header { salt, ordinal: number as u32, bytes: 1, ..Header::default() };
+        block::seal(&mut segment[..BLOCK_BYTES], &header);
+        std::fs::write(path, segment).unwrap();
+    }
+}
+
+/// A journal that is written in the same way as by release 0.3, with a model of the tables.
 struct Log {
     directory: tempfile::TempDir,
-    journal: Journal,
+    position: JournalPosition,
+    sequence: u64,
     checkpointed: JournalRecord,
     written: Vec<Write>,
     last: Option<LogId>,
@@ -49,15 +71,22 @@ impl Log {
 
     fn in_directory(directory: tempfile::TempDir, blocks: usize, salt: u64) -> Self {
         let bytes = blocks * BLOCK_BYTES;
-        let journal = Journal::create(directory.path(), bytes, salt, 0, false).unwrap();
+        begin_run(directory.path(), bytes, salt);
         let checkpointed = JournalRecord {
             salt,
             segment_bytes: bytes as u64,
             sequence: 0,
-            position: journal.position(),
+            position: FIRST,
             closed: false,
         };
-        Self { directory, journal, checkpointed, written: Vec::new(), last: None }
+        Self {
+            directory,
+            position: FIRST,
+            sequence: 0,
+            checkpointed,
+            written: Vec::new(),
+            last: None,
+        }
     }
 
     /// Creates a journal with entries from index 0 on, with these payload sizes.
@@ -75,19 +104,25 @@ impl Log {
         }
         let mut record = Record::begin(Vec::new(), self.last);
         record.push(&write);
-        assert!(self.journal.fits_in_empty_segment(&record));
-        if !self.journal.fits_in_current_segment(&record) {
+        let blocks = encode(&record, self.checkpointed.salt, self.sequence + 1);
+        let end = self.position.block as usize * BLOCK_BYTES + blocks.len();
+        if end as u64 > self.checkpointed.segment_bytes {
             self.checkpoint();
-            self.journal.switch();
+            self.position = self.position.other_segment();
         }
-        self.journal.write(&record).unwrap();
+        let (segment, block) = (self.position.segment as usize, self.position.block as usize);
+        let mut bytes = self.bytes(segment);
+        bytes[block * BLOCK_BYTES..][..blocks.len()].copy_from_slice(&blocks);
+        self.set(segment, &bytes);
+        self.position = self.position.plus(blocks.len() / BLOCK_BYTES);
+        self.sequence += 1;
         self.written.push(write);
     }
 
     /// Simulates a checkpoint of everything written so far.
     fn checkpoint(&mut self) {
-        self.checkpointed.sequence = self.journal.sequence();
-        self.checkpointed.position = self.journal.position();
+        self.checkpointed.sequence = self.sequence;
+        self.checkpointed.position = self.position;
         self.written.clear();
     }
 
@@ -166,13 +201,9 @@ fn checkpointed_records_and_closed_journals_are_not_replayed() {
 #[test]
 fn another_run_s_records_are_not_replayed() {
     let log = Log::with(8, &[10, 10, 6000]);
-    drop(Journal::create(log.directory.path(), 8 * BLOCK_BYTES, SALT + 1, 3, false).unwrap());
-    let checkpointed = JournalRecord {
-        salt: SALT + 1,
-        sequence: 3,
-        position: JournalPosition::FIRST,
-        ..log.checkpointed
-    };
+    begin_run(log.directory.path(), 8 * BLOCK_BYTES, SALT + 1);
+    let checkpointed =
+        JournalRecord { salt: SALT + 1, sequence: 3, position: FIRST, ..log.checkpointed };
     let found = replay(log.directory.path(), &checkpointed).unwrap();
     assert_eq!(found, Replay { sequence: 3, ..Replay::default() });
 }
@@ -194,7 +225,7 @@ fn a_torn_record_ends_the_journal_without_a_loss() {
     let wrapped = || {
         let mut log = Log::with(12, &[4000; 22]);
         log.checkpoint();
-        log.journal.switch();
+        log.position = log.position.other_segment();
         log.write(append(22, 10));
         log.write(append(23, 5000));
         log
@@ -204,12 +235,12 @@ fn a_torn_record_ends_the_journal_without_a_loss() {
     for (name, make) in makers {
         let mut log = make();
         let before = log.bytes(0);
-        let begin = log.journal.position();
+        let begin = log.position;
         assert_eq!(begin.segment, 0);
         let acknowledged = log.written.clone();
         let index = acknowledged.len() as u64 + 22;
         log.write(append(index, (BLOCKS - 1) * 4048 + 100));
-        assert_eq!(log.journal.position(), begin.plus(BLOCKS));
+        assert_eq!(log.position, begin.plus(BLOCKS));
         let after = log.bytes(0);
         for mask in 0..1 << BLOCKS {
             let mut bytes = before.clone();
@@ -300,7 +331,7 @@ fn a_corrupt_header_or_unused_block_loses_nothing() {
         log.set(segment, &bytes);
         let replay = log.replay();
         assert_eq!((replay.writes.len(), replay.loss), (2, None), "{segment} {block}");
-        assert!(replay.damaged, "so that it is recreated");
+        assert!(replay.damaged, "so that it is counted");
         log.set(segment, &intact);
     }
 }
@@ -416,7 +447,7 @@ fn no_single_fault_in_a_random_journal_loses_a_write_silently() {
 fn a_value_that_imitates_a_block_is_not_replayed() {
     let mut forged = Record::begin(Vec::new(), None);
     forged.push(&append(70, 10));
-    let forged = forged.encode(&mut AlignedBuffer::default(), SALT, 2).to_vec();
+    let forged = encode(&forged, SALT, 2);
     let mut log = Log::new(8);
     log.write(Write::Append(vec![entry(0, &[forged.clone(), forged].concat())]));
     assert_eq!(log.check("whole"), None);
@@ -447,13 +478,20 @@ fn the_body_of_a_record_is_pinned() {
 }
 
 #[test]
-fn segments_of_another_size_are_recreated() {
-    let directory = tempfile::tempdir().unwrap();
-    for bytes in [1, 3 * BLOCK_BYTES, 2 * BLOCK_BYTES] {
-        let bytes = segment_bytes(bytes);
-        drop(Journal::create(directory.path(), bytes, SALT, 0, false).unwrap());
-        let length = std::fs::metadata(segment_path(directory.path(), 0)).unwrap().len();
-        assert_eq!(length, bytes as u64);
-    }
-    assert_eq!((segment_bytes(0), segment_bytes(1)), (0, 2 * BLOCK_BYTES));
+fn tables_that_are_older_than_the_last_run_are_reported() {
+    let log = Log::with(8, &[10]);
+    let loss = |salt| {
+        let closed = JournalRecord { salt, closed: true, ..log.checkpointed };
+        later_run(log.directory.path(), Some(&closed)).unwrap()
+    };
+    assert!(loss(SALT).is_none() && loss(SALT + 1).is_some());
+}
+
+/// Such a batch consumed a record number, and an empty record followed it.
+#[test]
+fn a_batch_that_skipped_the_journal_is_reported_when_the_tables_lose_it() {
+    let mut log = Log::with(8, &[10]);
+    log.sequence += 1;
+    log.write(Write::Append(Vec::new()));
+    assert_eq!(log.replay().loss.map(|loss| loss.record), Some(2));
 }

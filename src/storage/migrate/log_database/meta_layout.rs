@@ -7,29 +7,27 @@
 //! ```
 //!
 //! `LogRecord` is a single record that always exists, so its absence always means corruption. The
-//! vote is stored separately (see `vote`).
+//! vote is stored separately.
 
 use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::journal::JournalPosition;
+use super::position::JournalPosition;
 use crate::storage::StorageError;
 use crate::storage::envelope::{self, EnvelopeError};
-use crate::storage::log::recovered::LostRecord;
+use crate::storage::log::LostRecord;
 use crate::types::LogId;
 
-/// The newest layout of the environment this release reads, and the one it writes.
-pub(in crate::storage::log) const LOG_FORMAT_VERSION: u32 = 2;
+/// The newest layout of the environment this release reads.
+pub(super) const LOG_FORMAT_VERSION: u32 = 2;
 
-/// The newest version of a record this release reads, and the one it writes.
+/// The newest version of a record this release reads.
 const RECORD_VERSION: u8 = 1;
 
 /// A record of the `meta` table.
-pub(in crate::storage::log) trait MetaRecord:
-    Serialize + DeserializeOwned
-{
+pub(super) trait MetaRecord: Serialize + DeserializeOwned {
     /// The key.
     const KEY: &'static str;
     /// The record's name in error messages.
@@ -43,37 +41,37 @@ pub(in crate::storage::log) trait MetaRecord:
 
 /// The layout of the environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(in crate::storage::log) struct FormatRecord(pub(super) u32);
+pub(super) struct FormatRecord(pub(super) u32);
 
 /// The metadata of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(in crate::storage::log) struct LogRecord {
+pub(super) struct LogRecord {
     /// The last entry in the tables, or the last purged entry if none follows it.
-    pub(in crate::storage::log) last: Option<LogId>,
+    pub(super) last: Option<LogId>,
     /// The last purged entry. Entries up to it are never read.
-    pub(in crate::storage::log) purged: Option<LogId>,
+    pub(super) purged: Option<LogId>,
     /// An entry known to be committed. It may lag behind the commit index.
-    pub(in crate::storage::log) committed: Option<LogId>,
+    pub(super) committed: Option<LogId>,
     /// The checkpointed position of the journal, or `None` if there is no journal.
-    pub(in crate::storage::log) journal: Option<JournalRecord>,
+    pub(super) journal: Option<JournalRecord>,
     /// Acknowledged entries that were lost and have not been received again.
-    pub(in crate::storage::log) lost: Option<LostRecord>,
+    pub(super) lost: Option<LostRecord>,
 }
 
 /// The checkpointed position of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(in crate::storage::log) struct JournalRecord {
+pub(super) struct JournalRecord {
     /// The salt in each of its blocks.
-    pub(in crate::storage::log) salt: u64,
+    pub(super) salt: u64,
     /// The size of each of its segments.
-    pub(in crate::storage::log) segment_bytes: u64,
+    pub(super) segment_bytes: u64,
     /// The last record whose writes are in the tables.
-    pub(in crate::storage::log) sequence: u64,
+    pub(super) sequence: u64,
     /// The position of the next record. If it does not fit there, it is at the start of the other
     /// segment.
-    pub(in crate::storage::log) position: JournalPosition,
+    pub(super) position: JournalPosition,
     /// Whether the log was closed cleanly, so that no record follows.
-    pub(in crate::storage::log) closed: bool,
+    pub(super) closed: bool,
 }
 
 impl MetaRecord for FormatRecord {
@@ -86,16 +84,8 @@ impl MetaRecord for LogRecord {
     const NAME: &'static str = "the log record";
 }
 
-/// Encodes a record.
-pub(in crate::storage::log) fn encode<R: MetaRecord>(record: &R) -> Vec<u8> {
-    envelope::seal(RECORD_VERSION, record)
-}
-
 /// Decodes a record. `path` names the environment in the error.
-pub(in crate::storage::log) fn decode<R: MetaRecord>(
-    path: &Path,
-    bytes: &[u8],
-) -> Result<R, StorageError> {
+pub(super) fn decode<R: MetaRecord>(path: &Path, bytes: &[u8]) -> Result<R, StorageError> {
     R::unseal(bytes).map_err(|error| StorageError::envelope(R::NAME, path, &error))
 }
 
@@ -103,6 +93,10 @@ pub(in crate::storage::log) fn decode<R: MetaRecord>(
 mod tests {
     use super::*;
     use crate::storage::log::record::{decode_log_id, encode_log_id};
+
+    fn encode<R: MetaRecord>(record: &R) -> Vec<u8> {
+        envelope::seal(RECORD_VERSION, record)
+    }
 
     const LOG_ID: LogId = LogId { term: 3, index: 300 };
 

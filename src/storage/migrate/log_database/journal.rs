@@ -1,4 +1,4 @@
-//! Recovers the journal records that are not in the tables yet, when the log is opened.
+//! Recovers the journal records that are not in the tables yet.
 //!
 //! The tables store the position of the first such record. From there the records are consecutive,
 //! and continue in the other segment where one did not fit. Recovery ends in one of three ways:
@@ -16,46 +16,44 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use super::meta_layout::JournalRecord;
 use super::position::{FIRST_BLOCK, JournalPosition, SEGMENTS, segment_path};
-use super::segment::is_header;
-use crate::failpoint::{Fault, planted};
 use crate::storage::StorageError;
 use crate::storage::envelope::EnvelopeError;
+use crate::storage::log::Write;
 use crate::storage::log::block::{self, BLOCK_BYTES, Block, Header};
-use crate::storage::log::database::meta_layout::JournalRecord;
 use crate::storage::log::record;
-use crate::storage::log::write::Write;
 use crate::types::LogId;
 
-/// The result of recovery, to be committed to the tables.
+/// The result of recovery.
 #[derive(Debug, Default, PartialEq)]
-pub(in crate::storage::log) struct Replay {
+pub(super) struct Replay {
     /// The writes, in order.
-    pub(in crate::storage::log) writes: Vec<Write>,
+    pub(super) writes: Vec<Write>,
     /// The number of the last record, or that of the last checkpointed one if none follows it.
-    pub(in crate::storage::log) sequence: u64,
+    pub(super) sequence: u64,
     /// The acknowledged writes that are missing, if any.
-    pub(in crate::storage::log) loss: Option<Loss>,
-    /// Whether any block is corrupt, even an unused one. The segments must then be recreated.
-    pub(in crate::storage::log) damaged: bool,
+    pub(super) loss: Option<Loss>,
+    /// Whether any block is corrupt, even an unused one.
+    pub(super) damaged: bool,
 }
 
 /// Acknowledged writes that the journal has lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::storage::log) struct Loss {
+pub(super) struct Loss {
     /// The number of the first lost record.
-    pub(in crate::storage::log) record: u64,
+    pub(super) record: u64,
     /// An upper bound on the acknowledged entries, or `None` if it is unknown.
-    pub(in crate::storage::log) last: Option<LogId>,
+    pub(super) last: Option<LogId>,
     /// A description of the corruption for the operator.
-    pub(in crate::storage::log) reason: String,
+    pub(super) reason: String,
 }
 
 /// Reads the records of the journal in `directory` that follow those the tables hold.
 ///
 /// # Errors
 /// A segment cannot be read, or the body of an intact record is malformed.
-pub(in crate::storage::log) fn replay(
+pub(super) fn replay(
     directory: &Path,
     checkpointed: &JournalRecord,
 ) -> Result<Replay, StorageError> {
@@ -76,7 +74,7 @@ pub(in crate::storage::log) fn replay(
 /// Detects records of a run that the tables do not know about, when the tables claim that there is
 /// nothing to replay. Such tables are older than the journal, because a corrupt pointer leads to a
 /// stale page or the file is an old copy.
-pub(in crate::storage::log) fn later_run(
+pub(super) fn later_run(
     directory: &Path,
     checkpointed: Option<&JournalRecord>,
 ) -> Result<Option<Loss>, StorageError> {
@@ -94,6 +92,13 @@ pub(in crate::storage::log) fn later_run(
         is_header(header, 0, first.salt) && Some(first.salt) != salt && first.number > sequence;
     let reason = "the log's database is older than its journal".to_owned();
     Ok(is_later.then_some(Loss { record: sequence + 1, last: None, reason }))
+}
+
+/// Returns whether a block is the header of segment `number` of the journal with this salt. The
+/// first byte of its body distinguishes it from a filler.
+fn is_header(block: Block<'_>, number: usize, salt: u64) -> bool {
+    let Block::Valid(header, body) = block else { return false };
+    (header.salt, header.number, header.ordinal as usize, body[0]) == (salt, 0, number, 1)
 }
 
 /// Reads up to `bytes_max` bytes of a segment. A missing segment reads as empty.
@@ -136,7 +141,7 @@ pub(super) fn read(
     let survey = segments.survey(position, replay.sequence);
     replay.damaged = survey.damaged;
     let lost = damage.or(survey.evidence).or(survey.foreign);
-    if let Some(reason) = lost.filter(|_| !planted(Fault::DroppedJournalTail)) {
+    if let Some(reason) = lost {
         replay.damaged = true;
         replay.loss = Some(Loss { record: replay.sequence + 1, last: survey.last, reason });
     }
