@@ -26,6 +26,13 @@ const ALL: [Planted; 10] = [
         seeds: 500,
         may_trigger: |plan| plan.workloads.contains(&Workload::Lease),
     },
+    Planted {
+        name: "torn-write-is-damage",
+        seeds: 1_000,
+        may_trigger: |plan| {
+            plan.sync_time >= 20 * MILLISECOND && plan.has(&[Kind::Crash, Kind::PowerOff], 0)
+        },
+    },
     Planted { name: "unseeded-learner", seeds: 50, may_trigger: |plan| plan.has(&[Kind::Join], 0) },
     Planted {
         name: "absent-disk-ignored",

@@ -2,7 +2,7 @@
 //
 // TORTURE_DISK names a node's data directory, and TORTURE_DISK_LOG the undo log. The files `LOG.N`
 // next to the log are hard links to files that were unlinked or replaced. Before each write to a
-// file in the directory, the old blocks are logged. Each sync is logged too. To simulate a power
+// file in the directory, the old sectors are logged. Each sync is logged too. To simulate a power
 // failure, the harness kills the process and undoes a subset of the unsynced changes (see
 // src/cluster/unsynced.rs, which reads the log).
 //
@@ -29,10 +29,11 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define BLOCK 4096
+// The unit that a disk writes atomically.
+#define SECTOR 512
 
 enum kind {
-    WRITTEN = 1,   // offset, size (the old file size), data: the old blocks
+    WRITTEN = 1,   // offset, size (the old file size), data: the old sectors
     TRUNCATED = 2, // offset (the new size), size (the old size), data: the removed bytes
     WRITE_SYNCED = 3, // offset: the log offset of the write's record
     FILE_SYNCED = 4,  // offset: the file's records before this log offset are durable
@@ -184,9 +185,9 @@ static size_t old_bytes(int fd, uint64_t from, uint64_t to, char **data) {
 static uint64_t before_write(int fd, const struct stat *status, uint64_t offset, uint64_t length) {
     int saved = errno;
     uint64_t size = (uint64_t)status->st_size;
-    uint64_t from = offset / BLOCK * BLOCK;
-    uint64_t to = (offset + length + BLOCK - 1) / BLOCK * BLOCK;
-    // The record covers the whole written range: the old blocks, then zeros beyond the old end.
+    uint64_t from = offset / SECTOR * SECTOR;
+    uint64_t to = (offset + length + SECTOR - 1) / SECTOR * SECTOR;
+    // The record covers the whole written range: the old sectors, then zeros beyond the old end.
     char *data = NULL;
     size_t there = from < size ? old_bytes(fd, from, to < size ? to : size, &data) : 0;
     char *whole = calloc(1, to - from);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chainfire::actors::NodeHandles;
-use chainfire::types::NodeRole;
+use chainfire::types::{Distrust, NodeRole};
 
 use super::Cluster;
 use crate::system::{Nanos, scheduler};
@@ -17,6 +17,11 @@ impl Cluster {
             let (progress, id) = (handles.raft.progress(), handles.raft.node().node_id);
             if node.id.replace(id).is_some_and(|before| before != id) {
                 node.is_seeded = false;
+            }
+            // No fault damages what a disk has confirmed.
+            let reasons = handles.raft.trust().reasons();
+            if reasons.iter().any(|it| matches!(it, Distrust::LogLostEntries { .. })) {
+                abort("lost-entries", &format!("{} reports lost log entries", node.name));
             }
             node.is_seeded |= progress.applied_index > 0;
             if progress.role == NodeRole::Leader && progress.term > self.leadership.0 {

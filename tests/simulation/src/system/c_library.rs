@@ -276,7 +276,7 @@ extern "C" fn pthread_cond_signal(condition: *mut pthread_cond_t) -> c_int {
 }
 
 /// Waits as long as the caller's disk takes, and returns whether the operation may take effect. A
-/// synchronous write takes effect at the end, so a crash meanwhile loses it.
+/// synchronous write takes effect at the end, so a crash meanwhile loses or tears it.
 fn use_disk(file: c_int, is_sync: bool) -> bool {
     let Some(caller) = caller().filter(|_| file > libc::STDERR_FILENO) else { return true };
     let disk = || with(|state| state.machines[caller.process.machine].disk);
@@ -287,6 +287,38 @@ fn use_disk(file: c_int, is_sync: bool) -> bool {
         scheduler::wait(caller, Wait::Disk { until });
     }
     with(|state| state.is_alive(caller.process)) && disk().is_some_and(|disk| !disk.fails)
+}
+
+/// The unit that a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+
+/// The standard library overwrites files with this call. If the process ends while it waits for the
+/// disk, a random subset of the sectors is written, as in a power cut.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn pwrite64(
+    file: c_int,
+    bytes: *const c_void,
+    length: usize,
+    offset: off_t,
+) -> ssize_t {
+    let write_part = |start: usize, length: usize| unsafe {
+        let (bytes, at) = (bytes.byte_add(start), offset + start as off_t);
+        real!(pwrite64(file => c_int, bytes => *const c_void, length => usize, at => off_t) -> ssize_t)
+    };
+    let was_alive = scheduler::current_machine().is_some();
+    if use_disk(file, false) {
+        return write_part(0, length);
+    }
+    if was_alive && scheduler::current_machine().is_none() {
+        let percent = with(|state| *state.rng.one_of(&[0, 15, 50, 90, 100]));
+        // A node overwrites only from the start of a sector.
+        for start in (0..length).step_by(SECTOR_BYTES) {
+            if with(|state| state.rng.chance(percent)) {
+                write_part(start, SECTOR_BYTES.min(length - start));
+            }
+        }
+    }
+    fail(libc::EIO) as ssize_t
 }
 
 /// Defines functions that use the caller's disk.
@@ -306,7 +338,6 @@ on_disk! {
     write(bytes: *const c_void, length: usize) -> ssize_t, false;
     writev(parts: *const iovec, count: c_int) -> ssize_t, false;
     pwrite(bytes: *const c_void, length: usize, offset: off_t) -> ssize_t, false;
-    pwrite64(bytes: *const c_void, length: usize, offset: off_t) -> ssize_t, false;
     pwritev(parts: *const iovec, count: c_int, offset: off_t) -> ssize_t, false;
     ftruncate(length: off_t) -> c_int, false;
     ftruncate64(length: off_t) -> c_int, false;

@@ -1,8 +1,8 @@
 //! Simulates the loss of unsynced writes in a power failure.
 //!
 //! `shim/disk.c` logs every write below a node's data directory with the old contents, and every
-//! sync. On a power failure, a random subset of the unsynced changes is undone. Each block of 4 KiB
-//! is reverted independently. In a directory that was not synced, the most recent creations,
+//! sync. On a power failure, a random subset of the unsynced changes is undone. Each sector of 512
+//! bytes is reverted independently. In a directory that was not synced, the most recent creations,
 //! renames and removals are undone. A real file system may do all of this.
 
 use std::collections::{HashMap, HashSet};
@@ -15,7 +15,7 @@ use std::process::Command;
 use super::{Cluster, Disk};
 use crate::random::Rng;
 
-const BLOCK_BYTES: usize = 4096;
+const SECTOR_BYTES: usize = 512;
 const MAGIC: u32 = 0x544f_5254;
 const HEADER_BYTES: usize = 48;
 
@@ -23,7 +23,7 @@ const HEADER_BYTES: usize = 48;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     All,
-    /// A random subset of the blocks.
+    /// A random subset of the sectors.
     Some,
 }
 
@@ -179,28 +179,28 @@ fn undo_entries(records: &[Record], log: &Path, loss: Loss, rng: &mut Rng) -> Ve
     undone
 }
 
-/// Undoes unsynced writes to one file, and returns the number of reverted blocks.
+/// Undoes unsynced writes to one file, and returns the number of reverted sectors.
 fn undo_writes(path: &Path, records: &[&Record], loss: Loss, rng: &mut Rng) -> io::Result<usize> {
     let file = fs::File::options().write(true).open(path)?;
     let mut writes: HashMap<u64, usize> = HashMap::new();
     for record in records.iter().filter(|record| record.kind == Kind::Written) {
-        for block in 0..record.data.len() / BLOCK_BYTES {
-            *writes.entry(record.offset + (block * BLOCK_BYTES) as u64).or_default() += 1;
+        for sector in 0..record.data.len() / SECTOR_BYTES {
+            *writes.entry(record.offset + (sector * SECTOR_BYTES) as u64).or_default() += 1;
         }
     }
-    let mut blocks: Vec<(u64, usize)> = writes.into_iter().collect();
-    blocks.sort_unstable();
-    // How many of the last writes each block loses.
+    let mut sectors: Vec<(u64, usize)> = writes.into_iter().collect();
+    sectors.sort_unstable();
+    // How many of the last writes each sector loses.
     let mut lost: HashMap<u64, usize> = HashMap::new();
     let mut all = true;
-    for (block, count) in blocks {
+    for (sector, count) in sectors {
         let n = match (loss, rng.below(4)) {
             (Loss::All, _) | (_, 0) => count,
             (_, 1) => rng.index(count + 1),
             _ => 0,
         };
         all &= n == count;
-        lost.insert(block, n);
+        lost.insert(sector, n);
     }
     let mut undone = 0;
     for record in records.iter().rev() {
@@ -211,13 +211,13 @@ fn undo_writes(path: &Path, records: &[&Record], loss: Loss, rng: &mut Rng) -> i
             }
             continue;
         }
-        for (i, old) in record.data.chunks(BLOCK_BYTES).enumerate() {
-            let block = record.offset + (i * BLOCK_BYTES) as u64;
-            let left = lost.get_mut(&block).expect("counted above");
+        for (i, old) in record.data.chunks(SECTOR_BYTES).enumerate() {
+            let sector = record.offset + (i * SECTOR_BYTES) as u64;
+            let left = lost.get_mut(&sector).expect("counted above");
             if *left > 0 {
                 *left -= 1;
                 undone += 1;
-                file.write_all_at(old, block)?;
+                file.write_all_at(old, sector)?;
             }
         }
     }
@@ -277,16 +277,18 @@ impl Cluster {
         }
         let mut files: Vec<_> = files.into_iter().collect();
         files.sort_unstable_by_key(|(inode, _)| *inode);
-        let mut blocks = 0;
+        let mut sectors = 0;
         for (inode, records) in files {
             // The file no longer exists.
             let Some(path) = paths.get(&inode) else { continue };
             match undo_writes(path, &records, loss, &mut rng) {
-                Ok(undone) => blocks += undone,
+                Ok(undone) => sectors += undone,
                 Err(error) => self.record_failure(format!("{}: {error}", path.display())),
             }
         }
-        self.log_event(format!("slot {slot} lost {blocks} blocks and of directories {entries:?}"));
+        self.log_event(format!(
+            "slot {slot} lost {sectors} sectors and of directories {entries:?}"
+        ));
         self.clear_disk_log(slot);
     }
 
@@ -332,18 +334,18 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("unsynced-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let path = directory.join("f");
-        fs::write(&path, [2u8; BLOCK_BYTES]).unwrap();
+        fs::write(&path, [2u8; SECTOR_BYTES]).unwrap();
         let old = |byte: u8, size: u64| Record {
             size,
-            data: vec![byte; BLOCK_BYTES],
+            data: vec![byte; SECTOR_BYTES],
             ..record(0, Kind::Written, 1, 0)
         };
-        // The block did not exist, then held ones, and then twos.
-        let (first, second) = (old(0, 0), old(1, BLOCK_BYTES as u64));
+        // The sector did not exist, then held ones, and then twos.
+        let (first, second) = (old(0, 0), old(1, SECTOR_BYTES as u64));
         let mut rng = Rng::new(1);
         let undone = undo_writes(&path, &[&second], Loss::All, &mut rng).unwrap();
-        assert_eq!((undone, fs::read(&path).unwrap()), (1, vec![1; BLOCK_BYTES]));
-        fs::write(&path, [2u8; BLOCK_BYTES]).unwrap();
+        assert_eq!((undone, fs::read(&path).unwrap()), (1, vec![1; SECTOR_BYTES]));
+        fs::write(&path, [2u8; SECTOR_BYTES]).unwrap();
         undo_writes(&path, &[&first, &second], Loss::All, &mut rng).unwrap();
         assert_eq!(fs::read(&path).unwrap(), [0u8; 0]);
         fs::remove_dir_all(&directory).unwrap();
