@@ -95,7 +95,7 @@ impl Image {
         changed
     }
 
-    /// Takes some but not all of the changed sectors from `other`, and the segments that only it has.
+    /// Takes some but not all of the changed sectors from `other`, and its additional segments.
     fn torn(mut self, other: &Self, random: &mut StdRng) -> Self {
         let mut sectors = self.changed_sectors(other);
         if !sectors.is_empty() {

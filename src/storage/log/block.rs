@@ -114,7 +114,7 @@ impl BlockFormat {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::storage) struct Header {
     pub(in crate::storage) format: BlockFormat,
-    /// The upper half is the log's random ID, which no client can know. The lower half counts opens.
+    /// The log's random ID, which no client can know, above a count of its opens.
     pub(in crate::storage) salt: u64,
     /// The record's number, or 0 if the block belongs to no record.
     pub(in crate::storage) number: u64,

@@ -1,7 +1,7 @@
 //! The encoding of a log entry.
 //!
-//! It is an envelope of version 1 around a `LogEntry` in postcard. The checksum covers the index, so
-//! a misplaced entry is detected too.
+//! It is an envelope of version 1 around a `LogEntry` in postcard. The checksum covers the index,
+//! so a misplaced entry is detected too.
 
 use std::path::Path;
 

@@ -96,7 +96,8 @@ impl Layout {
         let bytes = (segments.clone().count() as u64 + 1) * self.segment_bytes();
         if !disk_space(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
             tracing::warn!(
-                path = %self.directory.display(), segments = segments.count(), needed_bytes = 2 * bytes,
+                path = %self.directory.display(), segments = segments.count(),
+                needed_bytes = 2 * bytes,
                 "deleting the log segments from the damage on: the disk has no space to keep them"
             );
             return;
@@ -125,7 +126,8 @@ impl Layout {
         lost.try_for_each(|name| {
             let path = self.directory.join(name);
             tracing::info!(
-                path = %path.display(), "deleting a kept log segment: the lost entries are recovered"
+                path = %path.display(),
+                "deleting a kept log segment: the lost entries are recovered"
             );
             durable_file::remove(&path)
         })

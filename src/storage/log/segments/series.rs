@@ -130,7 +130,9 @@ impl Segments {
         // The later segments must be gone before the evidence that they need clearing is.
         durable_file::sync_directory(directory)?;
         if needs_clearing {
-            tracing::info!(path = %directory.display(), "clearing the log after its last complete record");
+            tracing::info!(
+                path = %directory.display(), "clearing the log after its last complete record"
+            );
             crash_point("log.repair");
             layout.clear_from(end)?;
             durable_file::sync_directory(directory)?;
