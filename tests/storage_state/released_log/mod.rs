@@ -4,6 +4,7 @@
 //! fails, keep the old behavior for the old command format and make the change in the newest one.
 //! `record` writes the fixture with the source of the release.
 
+mod fourth_format;
 mod scenario;
 mod second_format;
 
@@ -15,7 +16,7 @@ use chainfire::machine::{self, ApplyLimits, StoredResponse};
 use chainfire::storage::{StateOptions, StateStore};
 use chainfire::types::entry_commands::{commands_of, join_commands};
 use chainfire::types::{
-    Command, LogEntry, LogEntryPayload, LogId, Operation, OperationError, StateHash,
+    Command, LogCommand, LogEntry, LogEntryPayload, LogId, Operation, OperationError, StateHash,
 };
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -59,7 +60,7 @@ impl Log {
         let entry = LogEntry { log_id: LogId { term: 1, index }, payload };
         let response = commands(&entry).first().map(|command| {
             let view = self.store.view().unwrap();
-            machine::apply_in(format_of(&entry), &view, command, &scenario::limits())
+            machine::apply_logged(format_of(&entry), &view, command, &scenario::limits())
                 .unwrap()
                 .response
         });
@@ -78,9 +79,9 @@ impl Log {
     }
 }
 
-fn commands(entry: &LogEntry) -> Vec<Command> {
+fn commands(entry: &LogEntry) -> Vec<LogCommand> {
     let LogEntryPayload::Commands(bytes) = &entry.payload else { return Vec::new() };
-    commands_of(bytes).map(|command| Command::decode(command.unwrap()).unwrap()).collect()
+    commands_of(bytes).map(|command| LogCommand::decode(command.unwrap()).unwrap().0).collect()
 }
 
 /// Returns the format of the first command in an entry that has commands.
@@ -112,7 +113,7 @@ where
 async fn the_scenario_uses_every_command_and_refusal() {
     let steps = scenario::run().await;
     let all = Vec::from_iter(steps.iter().flat_map(|step| commands(&step.entry)));
-    let operations = || all.iter().map(|command| &command.operation);
+    let operations = || all.iter().filter_map(|command| command.operation.base());
     let access =
         operations().filter_map(|it| if let Operation::Access(it) = it { Some(it) } else { None });
     let cluster =
@@ -133,10 +134,15 @@ async fn the_scenario_uses_every_command_and_refusal() {
     assert!(unused.iter().all(Vec::is_empty), "{unused:?}");
 }
 
+#[tokio::test]
+async fn the_scenario_of_0_3_is_accepted_and_refused_as_it_expects() {
+    second_format::run().await;
+}
+
 /// Writes the recording of the newest release, if `record` runs it.
 #[tokio::test]
 async fn the_newest_scenario_is_accepted_and_refused_as_it_expects() {
-    let steps = second_format::run().await;
+    let steps = fourth_format::run().await;
     if let Some(path) = std::env::var_os("RECORD_LOG_TO") {
         let recording = Recording { limits: format!("{:?}", ApplyLimits::default()), steps };
         let bytes = postcard::to_stdvec(&recording).unwrap();
@@ -173,12 +179,17 @@ async fn the_log_of_0_3_gives_the_same_responses_and_hashes() {
     assert_eq!(replay("98a12fe").await, "38b5a9ca04a810deae61d83e5d9b0c34");
 }
 
+#[tokio::test]
+async fn the_log_of_0_4_gives_the_same_responses_and_hashes() {
+    assert_eq!(replay("9422d78").await, "1a3cc61839aed1d5543429db451b2db7");
+}
+
 /// The hash is that of release 0.3. Rewording a refusal must leave it as it is.
 #[tokio::test]
 async fn the_same_log_in_format_2_has_a_pinned_hash() {
     let mut log = Log::new();
     for RecordedEntry { entry, .. } in recorded("9167f3d").steps {
-        let encoded = Vec::from_iter(commands(&entry).iter().map(|command| command.encode_in(2)));
+        let encoded = Vec::from_iter(commands(&entry).into_iter().map(|it| it.encode_in(2)));
         let payload = match encoded.is_empty() {
             true => entry.payload,
             false => LogEntryPayload::Commands(join_commands(&encoded)),
