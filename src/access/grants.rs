@@ -71,6 +71,18 @@ impl Grants {
         })
     }
 
+    /// Returns the ranges of the keys that the user may not write, in ascending order.
+    pub fn unwritable(&self) -> Vec<KeyRange> {
+        let (mut gaps, mut next) = (Vec::new(), (!self.everything).then(|| KeyRange::all().key));
+        for Interval { start, end } in &self.write.0 {
+            let first = next.filter(|first| first < start);
+            gaps.extend(first.map(|first| KeyRange::between(first, start.clone())));
+            next = end.clone();
+        }
+        gaps.extend(next.map(KeyRange::from));
+        gaps
+    }
+
     fn satisfies(&self, required: RequiredPermission<'_>) -> bool {
         self.everything
             || match required {

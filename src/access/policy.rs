@@ -244,10 +244,11 @@ impl<'a> Action<'a> {
             LogOperation::Import(_) => Self::Import,
             LogOperation::SetAuthEnabled(is_enabled) => Self::SetAuthEnabled(*is_enabled),
             LogOperation::Etcd(change) => Self::Etcd(change),
-            // Apply unwraps a scanned transaction before it checks permissions, and no client sends one.
+            // Apply unwraps a prepared write before it checks permissions, and no client sends one.
             LogOperation::InitializeStore(_)
             | LogOperation::ReportSpace(_)
             | LogOperation::ReplaceStoreId(_)
+            | LogOperation::Prepared(_)
             | LogOperation::ScannedTxn(_) => Self::InitializeStore,
         }
     }

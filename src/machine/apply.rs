@@ -3,13 +3,14 @@
 //!
 //! Apply never fails because of the content of a request. A refusal is a response and is recorded
 //! like any other, so that a retry is refused in the same way. Apply fails only when the state
-//! cannot be read.
+//! cannot be read. The one response that is not recorded is [`OUTDATED`].
 
 use std::sync::Arc;
 
 use crate::types::access::AccessOperation;
-use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_5};
 use crate::types::conditions::READ_ONLY;
+use crate::types::findings::Findings;
 use crate::types::import::{IN_PROGRESS, is_held_back};
 use crate::types::scanned::Scanned;
 use crate::types::{
@@ -22,11 +23,13 @@ use super::compact::compact;
 use super::conclusion::Conclusion;
 use super::delete_range::delete_range;
 use super::draft::Draft;
-use super::failure::settle_command;
+use super::failure::{OUTDATED, settle_command};
+use super::finder::Finder;
 use super::import;
 use super::lease;
 use super::node_registry;
 use super::permission;
+use super::prepare::needs_preparing;
 use super::put::put;
 use super::scans::Scans;
 use super::session::{self, Admission};
@@ -92,15 +95,17 @@ pub fn apply_logged<V: StateView>(
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
     // A retry may carry different scan results, or none.
-    let unwrapped;
-    let (command, scanned) = match &command.operation {
-        LogOperation::ScannedTxn(txn) => {
-            let operation = Operation::Txn(txn.0.clone()).into();
-            unwrapped = LogCommand { operation, principal: command.principal.clone(), ..*command };
-            (&unwrapped, Some(&txn.1))
-        }
-        _ => (command, None),
+    let (operation, scanned, findings) = match &command.operation {
+        LogOperation::ScannedTxn(txn) => (Some(Operation::Txn(txn.0.clone())), Some(&txn.1), None),
+        LogOperation::Prepared(prepared) => (Some(prepared.0.clone()), None, Some(&prepared.1)),
+        _ => (None, None, None),
     };
+    let unwrapped = operation.map(|operation| LogCommand {
+        operation: operation.into(),
+        principal: command.principal.clone(),
+        ..*command
+    });
+    let command = unwrapped.as_ref().unwrap_or(command);
     let now_ms = command.leader_time_ms.max(view.leader_time_ms());
     let writer = match session::admit(view, command, now_ms, limits)? {
         Admission::Apply(writer) => writer,
@@ -116,9 +121,20 @@ pub fn apply_logged<V: StateView>(
     let refusal = rules.validate_logged(&command.operation).err();
     let executed = match refusal.or_else(|| permission::refusal(view, command, rules)) {
         Some(refusal) => Err(refusal),
-        None => execute(view, command, scanned, now_ms, limits, rules)?,
+        None => execute(view, command, Preparation { scanned, findings }, now_ms, limits, rules)?,
+    };
+    // The leader has found that the command fits its budget, so the state has changed since.
+    let was_prepared = || {
+        format >= COMMAND_FORMAT_5
+            && findings.is_none_or(|findings| findings.refusal.is_none())
+            && command.operation.base().is_some_and(|operation| needs_preparing(operation, format))
     };
     let (response, mut changes) = match executed {
+        Err(OperationError::TooManyKeysVisited { max })
+            if (max == 0 || max == limits.visits_max(rules)) && was_prepared() =>
+        {
+            return Ok(Applied { response: Err(OUTDATED), changes: Vec::new() });
+        }
         Ok((response, changes)) => (Ok(response), changes),
         Err(refusal) => (Err(refusal), Vec::new()),
     };
@@ -128,6 +144,13 @@ pub fn apply_logged<V: StateView>(
     Ok(Applied { response, changes })
 }
 
+/// What the leader has added to a command, in format 4 or in a later one.
+#[derive(Clone, Copy)]
+struct Preparation<'a> {
+    scanned: Option<&'a Scanned>,
+    findings: Option<&'a Findings>,
+}
+
 /// The response to an operation and its changes, or the refusal.
 type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 
@@ -135,7 +158,7 @@ type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 fn execute<V: StateView>(
     view: &V,
     command: &LogCommand,
-    scanned: Option<&Scanned>,
+    preparation: Preparation<'_>,
     now_ms: u64,
     limits: &ApplyLimits,
     rules: RequestRules,
@@ -145,7 +168,7 @@ fn execute<V: StateView>(
     }
     match &command.operation {
         LogOperation::Base(operation) => {
-            execute_base(view, command, (operation, scanned), now_ms, limits, rules)
+            execute_base(view, command, (operation, preparation), now_ms, limits, rules)
         }
         LogOperation::Import(step) => {
             let by = (&command.principal, now_ms);
@@ -158,7 +181,7 @@ fn execute<V: StateView>(
         LogOperation::ReportSpace(report) => Ok(Ok(store_records::report_space(view, *report))),
         LogOperation::ReplaceStoreId(id) => Ok(Ok(store_records::replace_id(view, *id))),
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
-        LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
+        LogOperation::ScannedTxn(_) | LogOperation::Prepared(_) => unreachable!("it was unwrapped"),
     }
 }
 
@@ -175,9 +198,10 @@ fn changes_data(command: &LogCommand) -> bool {
                 | AccessOperation::NoteUse { .. }
         ),
         LogOperation::Base(operation) => is_held_back(operation),
-        LogOperation::Import(_) | LogOperation::SetAuthEnabled(_) | LogOperation::ScannedTxn(_) => {
-            true
-        }
+        LogOperation::Import(_)
+        | LogOperation::SetAuthEnabled(_)
+        | LogOperation::ScannedTxn(_)
+        | LogOperation::Prepared(_) => true,
         LogOperation::InitializeStore(_)
         | LogOperation::ReportSpace(_)
         | LogOperation::ReplaceStoreId(_)
@@ -188,7 +212,7 @@ fn changes_data(command: &LogCommand) -> bool {
 fn execute_base<V: StateView>(
     view: &V,
     command: &LogCommand,
-    (operation, scanned): (&Operation, Option<&Scanned>),
+    (operation, Preparation { scanned, findings }): (&Operation, Preparation<'_>),
     now_ms: u64,
     limits: &ApplyLimits,
     rules: RequestRules,
@@ -201,6 +225,15 @@ fn execute_base<V: StateView>(
     }
     let mut draft = Draft::new(view);
     let mut budget = Budget::of_command(limits, rules);
+    if let Some(findings) = findings {
+        let mut finder = Finder::updating(limits, findings);
+        return match &findings.refusal {
+            Some(refusal) => Ok(Err(refusal.clone())),
+            None => {
+                settle_command(finder.execute(view, operation, command.request_id, &mut budget))
+            }
+        };
+    }
     let response = match operation {
         Operation::Put(request) => {
             put(&mut draft, request, &mut budget).map(OperationResponse::Put)
@@ -241,9 +274,7 @@ fn execute_base<V: StateView>(
             };
             return Ok(Ok((OperationResponse::RegisterMember, vec![change])));
         }
-        Operation::Access(operation) => {
-            return Ok(access::apply(&view.access(), operation));
-        }
+        Operation::Access(operation) => return Ok(access::apply(&view.access(), operation)),
         Operation::Cluster(operation) => {
             let changed = node_registry::change(&view.node_registry(), operation, now_ms);
             return Ok(changed.map(|(response, node_registry)| {

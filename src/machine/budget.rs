@@ -21,7 +21,11 @@ pub(super) struct Budget<'a> {
 impl Budget<'static> {
     /// The budget of one command.
     pub(super) fn of_command(limits: &ApplyLimits, rules: RequestRules) -> Self {
-        let visits = Visits::of_command(limits.visits_max(rules), rules);
+        Self::of_visits(Visits::of_command(limits.visits_max(rules), rules))
+    }
+
+    /// The budget of a command's response, with any budget of visits.
+    pub(super) fn of_visits(visits: Visits<'static>) -> Self {
         Self { response: ResponseBudget::of_command(), visits }
     }
 }

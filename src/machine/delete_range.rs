@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::types::{DeleteRangeRequest, DeleteRangeResponse};
+use crate::types::{DeleteRangeRequest, DeleteRangeResponse, KeyValue, VersionMeta};
 
 use super::StateView;
 use super::budget::{Budget, pair, pair_bytes};
@@ -25,18 +25,28 @@ pub(super) fn delete_range<V: StateView>(
         ControlFlow::Continue(())
     })?;
     budget.visits.deleted(found.len() as u64)?;
-
-    let mut prev_kvs = Vec::new();
-    if request.prev_kv {
-        for (key, meta) in &found {
-            let value = draft.value(meta.mod_revision).map_err(Failure::State)?;
-            budget.response.take(pair_bytes(key, &value))?;
-            prev_kvs.push(pair(key.clone(), meta, value));
-        }
-    }
+    let prev_kvs = previous_pairs(draft, request, &found, budget)?;
     let deleted = found.len() as u64;
     for (key, meta) in found {
         draft.delete(key, &meta);
     }
     Ok(DeleteRangeResponse { revision: draft.revision(), deleted, prev_kvs })
+}
+
+/// Returns the pairs that a delete has found, if it asks for them.
+pub(super) fn previous_pairs<V: StateView>(
+    draft: &Draft<'_, V>,
+    request: &DeleteRangeRequest,
+    found: &[(Bytes, VersionMeta)],
+    budget: &mut Budget<'_>,
+) -> Outcome<Vec<KeyValue>, V::Error> {
+    let mut prev_kvs = Vec::new();
+    if request.prev_kv {
+        for (key, meta) in found {
+            let value = draft.value(meta.mod_revision).map_err(Failure::State)?;
+            budget.response.take(pair_bytes(key, &value))?;
+            prev_kvs.push(pair(key.clone(), meta, value));
+        }
+    }
+    Ok(prev_kvs)
 }

@@ -18,6 +18,7 @@ use crate::types::{
 };
 
 use super::failure::{Failure, Outcome};
+use super::key_set::KeySet;
 use super::view::count_by_scan;
 use super::{
     Change, Forgotten, KeptSignature, LeaseTotals, Session, SessionTotals, SignatureTotals,
@@ -35,6 +36,10 @@ pub(super) struct Draft<'a, V> {
     tombstones: Vec<Change>,
     /// Keys attached to leases and detached from them, in order.
     attachments: Vec<Change>,
+    /// The ranges to delete in steps. Scans of the draft ignore them; `finder` makes none.
+    staged: Vec<KeyRange>,
+    /// Every range that `finder` has deleted, whether it had keys or not.
+    deleted: KeySet,
 }
 
 impl<'a, V: StateView> Draft<'a, V> {
@@ -46,6 +51,8 @@ impl<'a, V: StateView> Draft<'a, V> {
             newest: BTreeMap::new(),
             tombstones: Vec::new(),
             attachments: Vec::new(),
+            staged: Vec::new(),
+            deleted: KeySet::default(),
         }
     }
 
@@ -84,6 +91,37 @@ impl<'a, V: StateView> Draft<'a, V> {
         self.writes.push(Change::Delete { key, revision });
     }
 
+    /// Deletes a range in steps. It must have a key, and none that this draft puts.
+    pub(super) fn stage_delete(&mut self, range: &KeyRange) {
+        self.staged.push(range.clone());
+    }
+
+    pub(super) fn staged_ranges(&self) -> usize {
+        self.staged.len()
+    }
+
+    /// Notes that no key of a range is left.
+    pub(super) fn note_deleted(&mut self, range: &KeyRange) {
+        self.deleted.insert(range);
+    }
+
+    /// Returns whether a key is written, or lies in a range that was noted as deleted.
+    pub(super) fn has_changed(&self, key: &[u8]) -> bool {
+        self.newest.contains_key(key) || self.deleted.contains(key)
+    }
+
+    /// Returns the written keys of a range, each with its version unless it was deleted.
+    pub(super) fn writes_in(
+        &self,
+        range: &KeyRange,
+    ) -> impl Iterator<Item = (&Bytes, Option<&VersionMeta>)> {
+        self.newest.range::<[u8], _>(range.bounds()).map(|(key, index)| (key, self.put_of(*index)))
+    }
+
+    fn is_empty(&self) -> bool {
+        self.writes.is_empty() && self.staged.is_empty()
+    }
+
     fn move_to_lease(&mut self, key: &Bytes, from: LeaseId, to: LeaseId) {
         if from == to {
             return;
@@ -106,32 +144,35 @@ impl<'a, V: StateView> Draft<'a, V> {
         let Some(written) = self.base.written(key)? else { return Ok(()) };
         let at = self.base.revision();
         let Some(delete) = covering(deletes, key, &written, at) else { return Ok(()) };
-        let sub = delete.next_sub + self.tombstones_at(delete.revision);
+        let sub = self.last_tombstone_at(delete.revision).map_or(delete.next_sub, |sub| sub + 1);
         let revision = Revision::new(delete.revision, sub);
         self.tombstones.push(Change::WriteTombstone { key: key.clone(), revision });
         self.move_to_lease(key, written.lease, 0);
         Ok(())
     }
 
-    /// Returns how many tombstones this draft has written at a main revision.
-    fn tombstones_at(&self, main: u64) -> u32 {
-        let of_it = |change: &&Change| matches!(change, Change::WriteTombstone { revision, .. } if revision.main == main);
-        let count = self.tombstones.iter().filter(of_it).count();
-        u32::try_from(count).expect("a command has a few thousand operations at most")
+    /// Returns the sub-revision of the last tombstone that this draft has written at a main revision.
+    fn last_tombstone_at(&self, main: u64) -> Option<u32> {
+        self.tombstones.iter().rev().find_map(|change| match change {
+            Change::WriteTombstone { revision, .. } if revision.main == main => Some(revision.sub),
+            _ => None,
+        })
     }
 
     /// Turns the draft into changes: the new revision and the writes, or nothing when there are
     /// none.
     pub(super) fn into_changes(self) -> Vec<Change> {
-        if self.writes.is_empty() {
+        if self.is_empty() {
             return Vec::new();
         }
-        let revision = self.revision();
+        let Revision { main: revision, sub: next_sub } = self.next_revision();
         let mut changes = self.tombstones;
         changes.reserve_exact(self.writes.len() + self.attachments.len() + 2);
         changes.push(Change::SetRevision(revision));
         changes.extend(self.writes);
         changes.extend(self.attachments);
+        let staged = self.staged.into_iter().map(|range| StagedDelete::of_range(revision, range));
+        changes.extend(staged.map(|it| Change::StageDelete(StagedDelete { next_sub, ..it })));
         changes
     }
 
@@ -167,7 +208,7 @@ impl<V: StateView> StateView for Draft<'_, V> {
     type Error = V::Error;
 
     fn revision(&self) -> u64 {
-        self.base.revision() + u64::from(!self.writes.is_empty())
+        self.base.revision() + u64::from(!self.is_empty())
     }
 
     fn compact_revision(&self) -> u64 {
@@ -182,6 +223,14 @@ impl<V: StateView> StateView for Draft<'_, V> {
         match self.newest.get(key) {
             Some(index) => Ok(self.put_of(*index).copied()),
             None => self.base.written(key),
+        }
+    }
+
+    fn current(&self, key: &[u8]) -> Result<Option<VersionMeta>, Self::Error> {
+        match self.newest.get(key) {
+            Some(index) => Ok(self.put_of(*index).copied()),
+            None if self.deleted.contains(key) => Ok(None),
+            None => self.base.current(key),
         }
     }
 

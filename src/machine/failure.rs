@@ -10,6 +10,11 @@
 
 use crate::types::OperationError;
 
+/// The response to a command whose [preparation](super::prepare()) no longer fits the state. The
+/// command changes nothing, and this response is not recorded, so the leader prepares the same request
+/// again. No client receives it.
+pub const OUTDATED: OperationError = OperationError::TooManyKeysVisited { max: 0 };
+
 /// Why an evaluation ended without a result.
 #[derive(Debug)]
 pub(super) enum Failure<E> {

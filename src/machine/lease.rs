@@ -18,6 +18,7 @@
 //! - Replicated time stops while there is no leader, which extends every lease by that long.
 
 use crate::access::{Action, Grants};
+use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::limits::{LEASE_TTL_SECONDS_MAX, LEASE_TTL_SECONDS_MIN};
 use crate::types::{
     DeleteRangeRequest, GrantLeaseRequest, GrantLeaseResponse, KeyRange, Lease, LeaseId,
@@ -113,7 +114,16 @@ pub(super) fn revoke<V: StateView>(
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
     }
-    check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
+    if rules.format < COMMAND_FORMAT_5 {
+        check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
+    } else if let Some(grants) = limited_grants(view, command, rules) {
+        // The work depends on the user's permissions, and not on the number of keys.
+        let has_key =
+            |gap: KeyRange| view.leased_keys(id, &gap.key, 1).iter().any(|key| gap.contains(key));
+        if grants.unwritable().into_iter().any(has_key) {
+            return Err(may_not_delete(command, id).into());
+        }
+    }
     remove_with_keys(view, id, limits)
 }
 
@@ -166,19 +176,7 @@ fn check_may_write_keys<V: StateView>(
     max: u64,
     rules: RequestRules,
 ) -> Result<u64, OperationError> {
-    if command.principal.is_builtin() {
-        return Ok(0);
-    }
-    let (tables, name) = (view.access(), &command.principal.0);
-    let grants = match rules.is_format_1() {
-        true => Grants::of_user(&tables, name),
-        // A user may have nothing but a certificate.
-        false => tables.users.get(name).map(|user| Grants::of_roles(&tables, &user.roles)),
-    };
-    let grants = grants.unwrap_or_default();
-    if grants.is_everything() {
-        return Ok(0);
-    }
+    let Some(grants) = limited_grants(view, command, rules) else { return Ok(0) };
     let keys = view.leased_keys(id, &[], usize::try_from(max).unwrap_or(usize::MAX));
     let visited = keys.len() as u64;
     if visited == max {
@@ -188,12 +186,33 @@ fn check_may_write_keys<V: StateView>(
         let delete = DeleteRangeRequest { range: KeyRange::single(key), prev_kv: false };
         let delete = Operation::DeleteRange(delete);
         if grants.check(Action::Operation(&delete)).is_err() {
-            let reason =
-                format!("lease {id} has a key that user {} may not delete", command.principal.0);
-            return Err(OperationError::PermissionDenied { reason });
+            return Err(may_not_delete(command, id));
         }
     }
     Ok(visited)
+}
+
+/// Returns what the command's user may do, or none if it may do everything.
+fn limited_grants<V: StateView>(
+    view: &V,
+    command: &LogCommand,
+    rules: RequestRules,
+) -> Option<Grants> {
+    if command.principal.is_builtin() {
+        return None;
+    }
+    let (tables, name) = (view.access(), &command.principal.0);
+    let grants = match rules.is_format_1() {
+        true => Grants::of_user(&tables, name),
+        // A user may have nothing but a certificate.
+        false => tables.users.get(name).map(|user| Grants::of_roles(&tables, &user.roles)),
+    };
+    Some(grants.unwrap_or_default()).filter(|grants| !grants.is_everything())
+}
+
+fn may_not_delete(command: &LogCommand, id: LeaseId) -> OperationError {
+    let reason = format!("lease {id} has a key that user {} may not delete", command.principal.0);
+    OperationError::PermissionDenied { reason }
 }
 
 /// Removes a lease and deletes its keys.
@@ -248,16 +267,7 @@ fn stage<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> LeaseOutc
         return Err(OperationError::TooManyDeletes { max: max as u64 }.into());
     }
     let revision = view.revision() + 1;
-    let range = KeyRange::all();
-    let staged = StagedDelete {
-        revision,
-        cursor: range.key.clone(),
-        range,
-        lease: id,
-        deleted: 0,
-        next_sub: 0,
-        request_id: None,
-    };
+    let staged = StagedDelete { lease: id, ..StagedDelete::of_range(revision, KeyRange::all()) };
     let changes =
         vec![Change::SetRevision(revision), Change::StageDelete(staged), Change::RemoveLease(id)];
     Ok((OperationResponse::RevokeLease { revision }, changes))

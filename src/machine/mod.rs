@@ -8,7 +8,8 @@
 //! To read the code, start with [`apply()`], which shows the steps of a command. Writes are
 //! collected in a `Draft`, which reads like a state in which they are already made. Only a command
 //! that succeeds as a whole turns its draft into changes. [`range()`] and [`read_txn`] evaluate
-//! reads that do not go through the log in the same way.
+//! reads that do not go through the log in the same way. The leader calls [`prepare()`] before it
+//! proposes a write, so that apply scans no long range.
 
 mod access;
 mod apply;
@@ -22,16 +23,21 @@ mod duplicate;
 mod etcd_records;
 mod event;
 mod failure;
+mod finder;
 mod fingerprint;
 mod folders;
 mod import;
 mod key_rules;
+mod key_set;
 mod lease;
 mod limits;
 mod member;
 mod node_registry;
 mod permission;
+mod prepare;
+mod probe;
 mod put;
+mod query;
 mod range;
 mod range_size;
 mod rules;
@@ -50,9 +56,11 @@ mod wording;
 
 pub use apply::{Applied, apply, apply_in, apply_logged, apply_within};
 pub use event::events;
+pub use failure::OUTDATED;
 pub use folders::{FolderEntry, FolderRequest, FolderResponse, folder_within};
 pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, SignatureLimits};
 pub use node_registry::node_registry_after_membership;
+pub use prepare::{Effort, needs_preparing, prepare, refresh};
 pub use range::{range, range_within, sorted_range_within};
 pub use range_size::{PairBytes, RangeSize, range_size_within};
 pub use rules::RequestRules;

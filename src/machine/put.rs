@@ -49,7 +49,10 @@ pub(super) fn put<V: StateView>(
         },
     };
     let value = match previous_value {
-        Some(kept) if request.ignore_value => kept,
+        Some(kept) if request.ignore_value => {
+            budget.visits.copied(kept.len())?;
+            kept
+        }
         _ => request.value.clone(),
     };
     if previous.is_none() {

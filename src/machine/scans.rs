@@ -1,4 +1,5 @@
-//! Keeps the range compares and counts of a transaction out of apply.
+//! Keeps the range compares and counts of a transaction out of apply in command format 4. Later
+//! formats use `finder` instead.
 //!
 //! The leader evaluates a long transaction on a read view ([`scan_txn`]) and writes the results into
 //! the command. Apply then looks only at the keys that have changed since that revision.
@@ -18,14 +19,16 @@ use bytes::Bytes;
 
 use super::budget::Budget;
 use super::compare::{self, Checked};
+use super::delete_range::delete_range;
 use super::draft::Draft;
 use super::failure::{Failure, Outcome, settle_command};
-use super::selection::visit;
-use super::txn::txn;
+use super::selection::{is_range, visit};
+use super::txn::{Ranges, txn};
 use super::{ApplyLimits, RequestRules, StateView, Visits, range};
 use crate::types::scanned::{ScanResult, Scanned};
 use crate::types::{
-    Compare, KeyRange, OperationError, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyRange, OperationError, RangeRequest,
+    RangeResponse, TxnRequest, VersionMeta,
 };
 
 /// The maximum number of changes since the scan that apply examines. Must be the same on every
@@ -88,7 +91,9 @@ impl Scans {
         if !is_readable || !view.staged_deletes().is_empty() {
             return Ok(Self::Plain);
         }
-        let keys = view.changed_keys(scanned.revision, CHANGES_MAX).map_err(Failure::State)?;
+        let mut allowed = 0..CHANGES_MAX;
+        let mut admits = |_bytes| allowed.next().is_some();
+        let keys = view.changed_keys(scanned.revision, &mut admits).map_err(Failure::State)?;
         let Some(keys) = keys else { return Ok(Self::Plain) };
         let mut changed = BTreeMap::new();
         for key in keys {
@@ -103,8 +108,16 @@ impl Scans {
         Ok(Self::Replaying { results: scanned.results.clone().into_iter(), changed })
     }
 
-    /// Returns whether a compare holds.
-    pub(super) fn holds<V: StateView>(
+    fn record(&mut self, result: ScanResult, key_bytes: usize) {
+        if let Self::Recording { results, bytes } = self {
+            *bytes += RESULT_BYTES + key_bytes;
+            results.extend((*bytes <= RESULT_BYTES_MAX).then_some(result));
+        }
+    }
+}
+
+impl Ranges for Scans {
+    fn holds<V: StateView>(
         &mut self,
         view: &V,
         compare: &Compare,
@@ -134,8 +147,7 @@ impl Scans {
         Ok(held)
     }
 
-    /// Reads a range in a draft.
-    pub(super) fn range<V: StateView>(
+    fn range<V: StateView>(
         &mut self,
         draft: &Draft<'_, V>,
         request: &RangeRequest,
@@ -170,16 +182,14 @@ impl Scans {
         Ok(response)
     }
 
-    fn record(&mut self, result: ScanResult, key_bytes: usize) {
-        if let Self::Recording { results, bytes } = self {
-            *bytes += RESULT_BYTES + key_bytes;
-            results.extend((*bytes <= RESULT_BYTES_MAX).then_some(result));
-        }
+    fn delete<V: StateView>(
+        &mut self,
+        draft: &mut Draft<'_, V>,
+        request: &DeleteRangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<DeleteRangeResponse, V::Error> {
+        delete_range(draft, request, budget)
     }
-}
-
-fn is_range(range: &KeyRange) -> bool {
-    !range.is_single() && !range.is_empty()
 }
 
 /// Re-evaluates a range compare, given that every key before `failed_at` satisfied it at the scan.

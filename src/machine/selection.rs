@@ -29,6 +29,11 @@ pub(super) fn visit<V: StateView>(
     visits.check()
 }
 
+/// Returns whether a range may have more than one key.
+pub(super) fn is_range(range: &KeyRange) -> bool {
+    !range.is_single() && !range.is_empty()
+}
+
 /// Returns whether a version passes the request's filters.
 pub(super) fn passes(request: &RangeRequest, meta: &VersionMeta) -> bool {
     let within =

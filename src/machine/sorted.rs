@@ -66,7 +66,7 @@ pub(super) fn evaluate<V: StateView>(
 
     response.more = best.left_out;
     response.kvs.reserve_exact(best.heap.len());
-    for Candidate { key, meta, value, .. } in best.heap.into_sorted_vec() {
+    for Candidate { key, meta, value, .. } in best.into_sorted() {
         let value = match sort.target {
             _ if request.keys_only => Bytes::new(),
             SortTarget::Value => value,
@@ -79,7 +79,7 @@ pub(super) fn evaluate<V: StateView>(
 }
 
 /// The first pairs of an order among those seen so far.
-struct Best {
+pub(super) struct Best {
     sort: Sort,
     /// The maximum number of pairs to keep.
     limit: usize,
@@ -88,7 +88,7 @@ struct Best {
     /// How many bytes of the budget the heap's keys and values take.
     held_bytes: usize,
     /// Whether a pair was left out because of the limit.
-    left_out: bool,
+    pub(super) left_out: bool,
 }
 
 impl Best {
@@ -97,10 +97,34 @@ impl Best {
             0 => usize::MAX,
             limit => usize::try_from(limit).unwrap_or(usize::MAX),
         };
+        Self::up_to(sort, limit)
+    }
+
+    pub(super) fn up_to(sort: Sort, limit: usize) -> Self {
         Self { sort, limit, heap: BinaryHeap::new(), held_bytes: 0, left_out: false }
     }
 
-    fn offer(&mut self, key: &[u8], meta: &VersionMeta, value: Bytes) {
+    pub(super) fn into_sorted(self) -> Vec<Candidate> {
+        self.heap.into_sorted_vec()
+    }
+
+    /// Lowers the limit until all pairs but the last fit into `bytes_max`. Returns false if that would
+    /// leave fewer than `needed`.
+    pub(super) fn shrink(&mut self, needed: usize, bytes_max: usize) -> bool {
+        while let Some(last) = self.heap.peek()
+            && let others = self.held_bytes - pair_bytes(&last.key, &last.value)
+            && others > bytes_max
+        {
+            if self.heap.len() <= needed {
+                return false;
+            }
+            self.heap.pop();
+            (self.held_bytes, self.limit, self.left_out) = (others, self.heap.len(), true);
+        }
+        true
+    }
+
+    pub(super) fn offer(&mut self, key: &[u8], meta: &VersionMeta, value: Bytes) {
         if self.heap.len() >= self.limit {
             self.left_out = true;
             let Some(last) = self.heap.peek() else { return };
@@ -119,12 +143,12 @@ impl Best {
 }
 
 /// A pair that may be part of the response. A greater candidate comes later in the order.
-struct Candidate {
-    sort: Sort,
-    key: Bytes,
-    meta: VersionMeta,
+pub(super) struct Candidate {
+    pub(super) sort: Sort,
+    pub(super) key: Bytes,
+    pub(super) meta: VersionMeta,
     /// The value; empty unless it decides the order.
-    value: Bytes,
+    pub(super) value: Bytes,
 }
 
 /// The fields that can decide the order: key, version, value.

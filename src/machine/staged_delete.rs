@@ -14,7 +14,7 @@
 //! - The steps visit what was readable at R - 1. That stays readable: compaction up to R is refused
 //!   until the delete is finished.
 //! - The number of visited keys equals the number of deleted keys, whether a step or a put wrote
-//!   their tombstones.
+//!   their tombstones. The ranges of a transaction may overlap, but it has its counts beforehand.
 
 use std::ops::ControlFlow;
 
@@ -22,8 +22,8 @@ use bytes::Bytes;
 
 use crate::types::staged_delete::covering;
 use crate::types::{
-    DeleteRangeRequest, DeleteRangeResponse, OperationError, OperationResponse, RequestId,
-    RequestName, Revision, StagedDelete,
+    DeleteRangeRequest, DeleteRangeResponse, KeyRange, OperationError, OperationResponse,
+    RequestId, RequestName, Revision, StagedDelete,
 };
 
 use super::failure::{Failure, Outcome};
@@ -45,22 +45,24 @@ pub(super) fn stage<V: StateView>(
     if !visits_more_than_at_once(view, request, limits, rules)? {
         return Ok(None);
     }
+    begin(view, &request.range, request_id, limits).map(Some)
+}
+
+/// Stages the delete of a range.
+pub(super) fn begin<V: StateView>(
+    view: &V,
+    range: &KeyRange,
+    request_id: Option<RequestName>,
+    limits: &ApplyLimits,
+) -> Outcome<(OperationResponse, Vec<Change>), V::Error> {
     let max = limits.deletes_staged_max;
     if view.staged_deletes().len() >= max {
         return Err(OperationError::TooManyDeletes { max: max as u64 }.into());
     }
     let revision = view.revision() + 1;
-    let staged = StagedDelete {
-        revision,
-        range: request.range.clone(),
-        lease: 0,
-        cursor: request.range.key.clone(),
-        deleted: 0,
-        next_sub: 0,
-        request_id,
-    };
+    let staged = StagedDelete { request_id, ..StagedDelete::of_range(revision, range.clone()) };
     let changes = vec![Change::SetRevision(revision), Change::StageDelete(staged)];
-    Ok(Some((OperationResponse::DeleteStaged { revision }, changes)))
+    Ok((OperationResponse::DeleteStaged { revision }, changes))
 }
 
 /// Returns whether the delete must be staged and deletes at least one key.
@@ -115,9 +117,20 @@ pub(super) fn continue_delete<V: StateView>(
         ControlFlow::Continue(())
     })
     .map_err(Failure::State)?;
-    let mut changes = tombstones(view, staged, &keys)?;
+    advance(view, staged, &keys, visits.stopped_at())
+}
+
+/// Writes out the next keys of a range. `next` is where the following step begins, if there is one.
+pub(super) fn advance<V: StateView>(
+    view: &V,
+    staged: &StagedDelete,
+    keys: &[Bytes],
+    next: Option<Bytes>,
+) -> Outcome<(OperationResponse, Vec<Change>), V::Error> {
+    let revision = staged.revision;
+    let mut changes = tombstones(view, staged, keys)?;
     let deleted = staged.deleted + keys.len() as u64;
-    let Some(cursor) = visits.stopped_at() else {
+    let Some(cursor) = next else {
         finish(view, staged, deleted, &mut changes).map_err(Failure::State)?;
         return Ok((OperationResponse::DeleteContinued { done: true }, changes));
     };

@@ -5,12 +5,11 @@
 //! transaction is refused and its draft is dropped.
 
 use crate::types::{
-    OperationError, RangeRequest, RangeResponse, TxnOperation, TxnOperationResponse, TxnRequest,
-    TxnResponse,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, OperationError, RangeRequest, RangeResponse,
+    TxnOperation, TxnOperationResponse, TxnRequest, TxnResponse,
 };
 
 use super::budget::{Budget, ResponseBudget};
-use super::delete_range::delete_range;
 use super::draft::Draft;
 use super::failure::{Outcome, settle};
 use super::put::put;
@@ -53,15 +52,42 @@ pub fn evaluate_txn<V: StateView>(
     settle(txn(&mut Draft::new(view), request, &mut budget, &mut Scans::Plain))
 }
 
+/// A way to evaluate the parts of a transaction that may cover many keys.
+pub(super) trait Ranges {
+    /// Returns whether a compare holds.
+    fn holds<V: StateView>(
+        &mut self,
+        view: &V,
+        compare: &Compare,
+        visits: &Visits<'_>,
+    ) -> Outcome<bool, V::Error>;
+
+    /// Reads a range in a draft.
+    fn range<V: StateView>(
+        &mut self,
+        draft: &Draft<'_, V>,
+        request: &RangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<RangeResponse, V::Error>;
+
+    /// Deletes a range in a draft.
+    fn delete<V: StateView>(
+        &mut self,
+        draft: &mut Draft<'_, V>,
+        request: &DeleteRangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<DeleteRangeResponse, V::Error>;
+}
+
 /// Runs a valid transaction in a draft that has no write yet.
 pub(super) fn txn<V: StateView>(
     draft: &mut Draft<'_, V>,
     request: &TxnRequest,
     budget: &mut Budget<'_>,
-    scans: &mut Scans,
+    ranges: &mut impl Ranges,
 ) -> Outcome<TxnResponse, V::Error> {
-    let decision = decide(draft.base(), request, &budget.visits, scans)?;
-    run(draft, request, decision, budget, scans)
+    let decision = decide(draft.base(), request, &budget.visits, ranges)?;
+    run(draft, request, decision, budget, ranges)
 }
 
 /// The branch that a transaction takes, and the branches of the transactions nested in it.
@@ -75,11 +101,11 @@ fn decide<V: StateView>(
     view: &V,
     request: &TxnRequest,
     visits: &Visits<'_>,
-    scans: &mut Scans,
+    ranges: &mut impl Ranges,
 ) -> Outcome<Decision, V::Error> {
     let mut succeeded = true;
     for condition in &request.compares {
-        if !scans.holds(view, condition, visits)? {
+        if !ranges.holds(view, condition, visits)? {
             succeeded = false;
             break;
         }
@@ -87,7 +113,7 @@ fn decide<V: StateView>(
     let nested = branch(request, succeeded)
         .iter()
         .filter_map(|operation| match operation {
-            TxnOperation::Txn(nested) => Some(decide(view, nested, visits, scans)),
+            TxnOperation::Txn(nested) => Some(decide(view, nested, visits, ranges)),
             _ => None,
         })
         .collect::<Result<_, _>>()?;
@@ -103,7 +129,7 @@ fn run<V: StateView>(
     request: &TxnRequest,
     decision: Decision,
     budget: &mut Budget<'_>,
-    scans: &mut Scans,
+    ranges: &mut impl Ranges,
 ) -> Outcome<TxnResponse, V::Error> {
     let operations = branch(request, decision.succeeded);
     let mut nested = decision.nested.into_iter();
@@ -111,15 +137,15 @@ fn run<V: StateView>(
     for operation in operations {
         responses.push(match operation {
             TxnOperation::Range(request) => {
-                TxnOperationResponse::Range(range_in_txn(draft, request, budget, scans)?)
+                TxnOperationResponse::Range(range_in_txn(draft, request, budget, ranges)?)
             }
             TxnOperation::Put(request) => TxnOperationResponse::Put(put(draft, request, budget)?),
             TxnOperation::DeleteRange(request) => {
-                TxnOperationResponse::DeleteRange(delete_range(draft, request, budget)?)
+                TxnOperationResponse::DeleteRange(ranges.delete(draft, request, budget)?)
             }
             TxnOperation::Txn(request) => {
                 let decision = nested.next().expect("every nested transaction was decided");
-                TxnOperationResponse::Txn(run(draft, request, decision, budget, scans)?)
+                TxnOperationResponse::Txn(run(draft, request, decision, budget, ranges)?)
             }
         });
     }
@@ -132,11 +158,11 @@ fn range_in_txn<V: StateView>(
     draft: &Draft<'_, V>,
     request: &RangeRequest,
     budget: &mut Budget<'_>,
-    scans: &mut Scans,
+    ranges: &mut impl Ranges,
 ) -> Outcome<RangeResponse, V::Error> {
     let current = draft.base().revision();
     if request.revision > current {
         return Err(OperationError::FutureRevision { requested: request.revision, current }.into());
     }
-    scans.range(draft, request, budget)
+    ranges.range(draft, request, budget)
 }

@@ -50,6 +50,7 @@ impl RequestRules {
                 import::validate(step, self)
             }
             LogOperation::Etcd(change) => super::etcd_records::validate(change),
+            LogOperation::Prepared(prepared) => self.validate(&prepared.0),
             LogOperation::ScannedTxn(txn) => self.validate_txn(&txn.0),
             LogOperation::SetAuthEnabled(_)
             | LogOperation::InitializeStore(_)

@@ -82,13 +82,15 @@ pub trait StateView {
         count_by_scan(self, range, at, visits)
     }
 
-    /// Returns the keys that were put or deleted after main revision `after`, which is not compacted,
-    /// while no staged delete is open. Returns none when there were more than `changes_max` changes. A
-    /// view that cannot list them returns none too, and transactions then scan their ranges again.
+    /// Returns the keys that were put or deleted after main revision `after`, which is not compacted.
+    /// Of an open staged delete, these are the keys whose tombstones are written.
+    ///
+    /// `admits` is called with the size of each change's key and value. The result is none once it
+    /// returns false, and in a view that cannot list changes.
     fn changed_keys(
         &self,
         _after: u64,
-        _changes_max: usize,
+        _admits: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Option<Vec<Bytes>>, Self::Error> {
         Ok(None)
     }
@@ -322,7 +324,8 @@ pub enum Change {
         /// The revision of the tombstone.
         revision: Revision,
     },
-    /// Make a delete of many keys visible. The change before this one sets its revision.
+    /// Make a delete of many keys visible at the current revision. A transaction may stage several.
+    /// They share their sub-revisions, and are written out one after another.
     StageDelete(StagedDelete),
     /// Write the tombstone of a key that a staged delete covers, at that delete's main revision,
     /// which lies in the past. The delete's next sub-revision is the one after this.
@@ -332,7 +335,7 @@ pub enum Change {
         /// The revision of the tombstone.
         revision: Revision,
     },
-    /// Record how far a staged delete is written out.
+    /// Record how far the first staged delete of a revision is written out.
     AdvanceDelete {
         /// Its main revision.
         revision: u64,
@@ -341,7 +344,7 @@ pub enum Change {
         /// How many keys below the cursor were deleted.
         deleted: u64,
     },
-    /// Remove the record of a staged delete: it is completely written out.
+    /// Remove the record of the first staged delete of a revision: it is completely written out.
     FinishDelete {
         /// Its main revision.
         revision: u64,

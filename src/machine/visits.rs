@@ -11,6 +11,8 @@
 //! exists at the revision that is read, when it was deleted at the last compaction's revision or after it,
 //! or when it has a later version. A key that compaction will remove is skipped without being counted.
 //! From command format 2 on, only existing keys count in the current revision.
+//!
+//! The leader's scans before the log need not agree with anything, so there every record counts.
 
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
@@ -18,6 +20,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::types::OperationError;
+use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::limits::{VALUE_BYTES_PER_VISIT, VISITS_PER_DELETED_KEY};
 
 use super::RequestRules;
@@ -40,6 +43,9 @@ pub struct Visits<'a> {
     max: u64,
     left: Cell<u64>,
     counts_deleted: bool,
+    counts_copies: bool,
+    /// If every record counts, what it counts to skip a run of deleted keys.
+    per_skip: Option<u64>,
     is_abandoned: Option<&'a dyn Fn() -> bool>,
     until_check: Cell<u32>,
     stop_reason: Cell<Option<StopReason>>,
@@ -58,6 +64,8 @@ impl<'a> Visits<'a> {
             max,
             left: Cell::new(max),
             counts_deleted: true,
+            counts_copies: false,
+            per_skip: None,
             is_abandoned: None,
             until_check: Cell::new(KEYS_BETWEEN_CHECKS),
             stop_reason: Cell::new(None),
@@ -67,7 +75,18 @@ impl<'a> Visits<'a> {
 
     /// Up to `max` keys, counted by the rules of the command's format.
     pub(super) fn of_command(max: u64, rules: RequestRules) -> Self {
-        Self { counts_deleted: rules.is_format_1(), ..Self::up_to(max) }
+        let counts_copies = rules.format >= COMMAND_FORMAT_5;
+        Self { counts_deleted: rules.is_format_1(), counts_copies, ..Self::up_to(max) }
+    }
+
+    /// Up to `max` records of any kind, as this member stores them. Apply must not use it.
+    pub(super) fn of_records(max: u64, per_skip: u64) -> Self {
+        Self { counts_copies: true, per_skip: Some(per_skip), ..Self::up_to(max) }
+    }
+
+    /// Returns the size of the whole budget.
+    pub(super) fn max(&self) -> u64 {
+        self.max
     }
 
     /// Returns whether the visits are charged to a budget.
@@ -77,7 +96,9 @@ impl<'a> Visits<'a> {
 
     /// Returns whether a scan must report every deleted key. If not, it may skip them.
     pub fn counts_deleted(&self, is_current_revision: bool) -> bool {
-        self.is_limited() && (self.counts_deleted || !is_current_revision)
+        self.is_limited()
+            && self.per_skip.is_none()
+            && (self.counts_deleted || !is_current_revision)
     }
 
     /// No limit, until `is_abandoned` returns true. It is called about every thousand keys.
@@ -89,7 +110,7 @@ impl<'a> Visits<'a> {
     /// `Break` when the scan must end before this key.
     pub fn key(&self, key: &[u8], counts: bool) -> ControlFlow<()> {
         self.control_flow()?;
-        if counts && self.charge(1).is_break() {
+        if (counts || self.per_skip.is_some()) && self.charge(1).is_break() {
             self.stopped_at.replace(Some(Bytes::copy_from_slice(key)));
             return ControlFlow::Break(());
         }
@@ -102,6 +123,11 @@ impl<'a> Visits<'a> {
             }
         }
         ControlFlow::Continue(())
+    }
+
+    /// Reports that a run of deleted keys was skipped. The scan may have to end at the next key.
+    pub fn skipped(&self) {
+        let _ends_later = self.charge(self.per_skip.unwrap_or(0));
     }
 
     /// Takes `visits` from the budget, or ends the scan.
@@ -135,7 +161,18 @@ impl<'a> Visits<'a> {
 
     /// Reports that `keys` keys were deleted.
     pub(super) fn deleted(&self, keys: u64) -> Result<(), OperationError> {
-        match self.charge(keys.saturating_mul(VISITS_PER_DELETED_KEY)) {
+        self.spend(keys.saturating_mul(VISITS_PER_DELETED_KEY))
+    }
+
+    /// Reports that a stored value of `bytes` bytes is written again. That costs more than reading
+    /// it, by as much as deleting a key costs more than visiting it.
+    pub(super) fn copied(&self, bytes: usize) -> Result<(), OperationError> {
+        self.deleted(if self.counts_copies { (bytes / VALUE_BYTES_PER_VISIT) as u64 } else { 0 })
+    }
+
+    /// Takes `visits` from the budget, or refuses the request.
+    pub(super) fn spend(&self, visits: u64) -> Result<(), OperationError> {
+        match self.charge(visits) {
             ControlFlow::Continue(()) => Ok(()),
             ControlFlow::Break(()) => Err(self.refusal()),
         }

@@ -1,6 +1,7 @@
 //! The envelope of a command in the log.
 
 use std::fmt;
+use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -154,7 +155,7 @@ pub enum CommandDecodeError {
 
 /// The approximate encoded size of a put without its key and value. Reserving it avoids a
 /// reallocation.
-const ENCODED_BYTES: usize = 96;
+const ENCODED_BYTES: usize = 104;
 
 impl Command {
     /// Encodes the command for the log, in the oldest format that can express it.
@@ -173,7 +174,38 @@ impl Command {
     }
 }
 
-/// Encodes the format byte and then the command. `operation` is only used to size the buffer.
+/// Where a command has the leader's wall time, from format 5 on.
+const WALL_TIME: Range<usize> = 1..9;
+
+fn header_bytes(format: u8) -> usize {
+    if format >= COMMAND_FORMAT_5 { WALL_TIME.end } else { WALL_TIME.start }
+}
+
+/// Writes the leader's wall time, in milliseconds since 1970, into an encoded command. A command of a
+/// format before 5 stays as it is.
+///
+/// The time is no field of the decoded command, so nothing in the state machine can depend on it.
+pub fn stamp(command: bytes::Bytes, wall_time_ms: u64) -> bytes::Bytes {
+    if wall_time_field(&command).is_none() {
+        return command;
+    }
+    // This makes no copy of a command that has just been encoded.
+    let mut command = bytes::BytesMut::from(command);
+    command[WALL_TIME].copy_from_slice(&wall_time_ms.to_be_bytes());
+    command.freeze()
+}
+
+/// Returns the time with which an encoded command was [stamped](stamp), if it was.
+pub fn wall_time_ms(command: &[u8]) -> Option<u64> {
+    wall_time_field(command).map(u64::from_be_bytes).filter(|time_ms| *time_ms > 0)
+}
+
+fn wall_time_field(command: &[u8]) -> Option<[u8; 8]> {
+    let is_stamped = (COMMAND_FORMAT_5..=newest_command_format()).contains(command.first()?);
+    command.get(WALL_TIME).filter(|_| is_stamped)?.try_into().ok()
+}
+
+/// Encodes the header and then the command. `operation` is only used to size the buffer.
 pub(super) fn encode_versioned(
     format: u8,
     command: &impl Serialize,
@@ -186,6 +218,7 @@ pub(super) fn encode_versioned(
     };
     let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);
     buffer.push(format);
+    buffer.resize(header_bytes(format), 0);
     let bytes = postcard::to_io(command, buffer)
         .expect("writing to a vector cannot fail, and every field is serializable");
     bytes.into()
@@ -195,7 +228,7 @@ pub(super) fn encode_versioned(
 pub(super) fn decode_versioned<C: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(C, u8), CommandDecodeError> {
-    let (&format, body) = bytes.split_first().ok_or(CommandDecodeError::Empty)?;
+    let &format = bytes.first().ok_or(CommandDecodeError::Empty)?;
     if format > newest_command_format() {
         return Err(CommandDecodeError::NewerFormat { found: format });
     }
@@ -204,6 +237,7 @@ pub(super) fn decode_versioned<C: DeserializeOwned>(
     {
         return Err(CommandDecodeError::Malformed);
     }
+    let body = bytes.get(header_bytes(format)..).ok_or(CommandDecodeError::Malformed)?;
     match postcard::take_from_bytes(body) {
         Ok((command, [])) => Ok((command, format)),
         _ => Err(CommandDecodeError::Malformed),

@@ -142,8 +142,8 @@ pub const JOINS_ENDED_KEPT_MAX: usize = 32;
 /// compacted. In command format 1, it must be the same on every member.
 pub const KEYS_VISITED_MAX: u64 = 65_536;
 
-/// How many times [`KEYS_VISITED_MAX`] a command of format 2 may visit. Deleted keys do not count in
-/// the current revision. Must be the same on every member.
+/// How many times [`KEYS_VISITED_MAX`] a command of format 2 or 4 may visit. Deleted keys do not
+/// count in the current revision. Must be the same on every member.
 #[doc(hidden)]
 pub const KEYS_VISITED_FACTOR: u64 = 32;
 

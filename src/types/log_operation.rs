@@ -15,6 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::command::{CommandDecodeError, decode_versioned, encode_versioned};
 use super::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_5};
 use super::etcd_records::EtcdChange;
+use super::findings::Findings;
 use super::import::Step;
 use super::scanned::Scanned;
 use super::space::SpaceReport;
@@ -30,6 +31,7 @@ const SCANNED_TXN: u32 = 15;
 const ETCD: u32 = 16;
 const REPLACE_STORE_ID: u32 = 17;
 const REPORT_SPACE: u32 = 18;
+const PREPARED: u32 = 19;
 
 /// The operation of a command in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub enum LogOperation {
     /// A long transaction, with the results of the leader's scan of its ranges. Only the leader
     /// creates one.
     ScannedTxn(Box<(TxnRequest, Scanned)>),
+    /// A write with long ranges, and what the leader found in them. Only the leader creates one.
+    Prepared(Box<(Operation, Findings)>),
     /// Change a member's URLs, or an alarm.
     Etcd(EtcdChange),
     /// Give the store a new ID, because another history has continued under its present one.
@@ -54,8 +58,8 @@ pub enum LogOperation {
     ReportSpace((NodeId, SpaceReport)),
 }
 
-/// A command as the log stores it: its [format](super::command_format) in one byte, then this in
-/// postcard. [`Command`] describes the fields.
+/// A command as the log stores it: its [format](super::command_format) in one byte, the
+/// [wall time](super::command::stamp), then this in postcard. [`Command`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogCommand {
     /// Identifies the write.
@@ -75,6 +79,7 @@ impl LogOperation {
     pub fn format(&self) -> u8 {
         match self {
             Self::Base(operation) => operation.format(),
+            Self::Prepared(_) => COMMAND_FORMAT_5,
             Self::Import(_) | Self::SetAuthEnabled(_) => COMMAND_FORMAT_2,
             Self::InitializeStore(_)
             | Self::ReplaceStoreId(_)
@@ -94,6 +99,7 @@ impl LogOperation {
             | Self::InitializeStore(_)
             | Self::ReplaceStoreId(_)
             | Self::Etcd(_)
+            | Self::Prepared(_)
             | Self::ScannedTxn(_) => None,
         }
     }
@@ -104,6 +110,7 @@ impl LogOperation {
             Self::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,
             Self::Base(Operation::Txn(request)) => has_put(request),
             Self::ScannedTxn(txn) => has_put(&txn.0),
+            Self::Prepared(write) => matches!(&write.0, Operation::Txn(txn) if has_put(txn)),
             Self::Import(step) => *step != Step::Abandon,
             _ => false,
         }
@@ -111,7 +118,8 @@ impl LogOperation {
 
     /// Returns whether applying it may visit many keys.
     pub fn may_take_long(&self) -> bool {
-        matches!(self, Self::ScannedTxn(_)) || self.base().is_some_and(Operation::may_take_long)
+        matches!(self, Self::ScannedTxn(_) | Self::Prepared(_))
+            || self.base().is_some_and(Operation::may_take_long)
     }
 }
 
@@ -133,7 +141,9 @@ impl LogCommand {
     /// Decodes a command and its format. Trailing bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<(Self, u8), CommandDecodeError> {
         let (command, format): (Self, _) = decode_versioned(bytes)?;
-        if format < COMMAND_FORMAT_4 && command.operation.base().is_none() {
+        if format < command.operation.format().max(COMMAND_FORMAT_4)
+            && command.operation.base().is_none()
+        {
             return Err(CommandDecodeError::Malformed);
         }
         Ok((command, format))
@@ -171,6 +181,9 @@ impl Serialize for LogOperation {
                 to.serialize_newtype_variant(NAME, REPORT_SPACE, "ReportSpace", report)
             }
             Self::Etcd(change) => to.serialize_newtype_variant(NAME, ETCD, "Etcd", change),
+            Self::Prepared(write) => {
+                to.serialize_newtype_variant(NAME, PREPARED, "Prepared", write)
+            }
             Self::ScannedTxn(txn) => {
                 to.serialize_newtype_variant(NAME, SCANNED_TXN, "ScannedTxn", txn)
             }
@@ -203,6 +216,7 @@ impl<'de> Visitor<'de> for ByNumber {
             REPLACE_STORE_ID => body.newtype_variant().map(LogOperation::ReplaceStoreId),
             REPORT_SPACE => body.newtype_variant().map(LogOperation::ReportSpace),
             ETCD => body.newtype_variant().map(LogOperation::Etcd),
+            PREPARED => body.newtype_variant().map(LogOperation::Prepared),
             SCANNED_TXN => body.newtype_variant().map(LogOperation::ScannedTxn),
             _ => Operation::deserialize(EnumAccessDeserializer::new(Numbered { number, body }))
                 .map(LogOperation::Base),

@@ -36,6 +36,8 @@ pub mod error;
 pub mod etcd_records;
 #[doc(hidden)]
 pub mod event;
+#[doc(hidden)]
+pub mod findings;
 mod health;
 #[doc(hidden)]
 pub mod import;

@@ -31,6 +31,13 @@ pub struct StagedDelete {
 }
 
 impl StagedDelete {
+    /// Returns a delete of all keys in `range` before its first step.
+    #[cfg(feature = "server")]
+    pub(crate) fn of_range(revision: u64, range: KeyRange) -> Self {
+        let cursor = range.key.clone();
+        Self { revision, range, lease: 0, cursor, deleted: 0, next_sub: 0, request_id: None }
+    }
+
     /// Returns whether a read at main revision `at` must treat `key` as deleted, given that it finds
     /// this version of it.
     pub fn covers(&self, key: &[u8], version: &VersionMeta, at: u64) -> bool {

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn};
-use chainfire::types::KeyRange;
+use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange, TxnOperationResponse};
 use chainfire::wait::eventually;
+use futures_util::future::join_all;
 
 use crate::cluster::harness::{Cluster, FailpointHolds, Load, chainfire, dump};
+use crate::cluster::watches::read_through;
 
 /// The number of keys to delete, which is enough for many steps.
 const KEYS: u64 = 20_000;
@@ -40,8 +42,13 @@ async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(20).await;
 
+    // The retries that poll the delete must not scan its range.
+    holds.hold("txn.scan");
+    let (report, mut reports) = tokio::sync::watch::channel(0);
     let deleting = {
-        let delete = client.delete_range(KeyRange::prefix("big/")).progress(|_| {});
+        let delete = client
+            .delete_range(KeyRange::prefix("big/"))
+            .progress(move |_| report.send_modify(|count| *count += 1));
         tokio::spawn(async move { delete.await })
     };
     let leader = cluster.index_of(holds.wait_reached(AFTER_STEP).await);
@@ -49,6 +56,7 @@ async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
         cluster.status_of(leader).await?.deletes.pop().filter(|staged| staged.deleted > 0)
     })
     .await;
+    drop(reports.wait_for(|count| *count >= 2).await.expect("progress is reported"));
     assert!(staged.deleted < KEYS && !deleting.is_finished());
     assert_eq!(count(&client, "big/", 0).await, 0, "the delete is visible atomically");
     assert_eq!(count(&client, "big/", staged.revision - 1).await, KEYS);
@@ -73,6 +81,67 @@ async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
         let status = cluster.status_of(index).await.expect("the node responds");
         assert!(status.deletes.is_empty() && status.untrusted.is_empty(), "{status:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_through_a_crash() {
+    let mut cluster = Cluster::new(3);
+    let holds = FailpointHolds::new(cluster.directory());
+    cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
+    cluster.start_all();
+    let client = cluster.client();
+    fill(&client, "big/").await;
+    holds.hold(AFTER_STEP);
+    let delete = |prefix| Step::delete_range(KeyRange::prefix(prefix));
+    let txn = Txn::new().then([delete("big/01"), Step::put("big/marker", "1"), delete("big/0")]);
+    let response = client.txn(txn).timeout(Duration::from_secs(60)).await.expect("served");
+    let counts = response.responses.iter().filter_map(|it| match it {
+        TxnOperationResponse::DeleteRange(delete) => Some(delete.deleted),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(counts), [KEYS / 2; 2]);
+
+    holds.wait_reached(AFTER_STEP).await;
+    let again = client.put("big/000007", "again").await.expect("other writes proceed").revision;
+    assert_eq!(again, response.revision + 1);
+    for (revision, keys) in [(again - 2, KEYS), (again - 1, 1), (again, 2)] {
+        assert_eq!(count(&client, "big/", revision).await, keys);
+    }
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    holds.release(AFTER_STEP);
+    cluster.start_all();
+    cluster.leader().await;
+
+    let watch = client.watch(KeyRange::prefix("big/")).from_revision(response.revision);
+    let events = read_through(&mut watch.await.expect("served"), response.revision).await;
+    let of_txn = Vec::from_iter(events.iter().filter(|it| it.kv.mod_revision == response.revision));
+    let deletes = of_txn.iter().filter(|event| event.is_delete).count();
+    assert_eq!((deletes as u64, of_txn.len() - deletes), (KEYS, 1), "the revision is complete");
+    assert_eq!(count(&client, "big/", 0).await, 2);
+    cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn contending_transactions_over_deleted_keys_each_apply_once() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_all();
+    let client = cluster.client();
+    let puts = (0..PUTS_PER_TXN).map(|n| Step::put(format!("lock/{n}"), ""));
+    client.txn(Txn::new().then(puts)).await.expect("a quorum is available");
+    let first = client.delete_range(KeyRange::prefix("lock/")).await.expect("deleted").revision;
+    // Each changes the branch of the next, so the findings of those in flight become outdated.
+    let (target, operator) = (CompareTarget::Version(0), CompareOperator::Equal);
+    let toggle = Txn::new()
+        .when([Compare { range: KeyRange::prefix("lock/"), target, operator }])
+        .then([Step::put("lock/held", "")])
+        .or_else([Step::delete_range(KeyRange::prefix("lock/"))]);
+    let send = async |_| client.txn(toggle.clone()).timeout(Duration::from_secs(60)).await;
+    let responses = join_all((0..40).map(send)).await.into_iter().map(|it| it.expect("served"));
+    let mut turns = Vec::from_iter(responses.map(|it| (it.revision - first, it.succeeded)));
+    turns.sort_unstable();
+    assert_eq!(turns, Vec::from_iter((1..=40).map(|turn| (turn, turn % 2 == 1))));
+    cluster.wait_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

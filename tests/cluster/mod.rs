@@ -68,4 +68,5 @@ mod stream_faults;
 mod traces;
 mod trust;
 mod typed_input;
+mod wall_time;
 mod watches;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::cluster::harness::{Cluster, chainfire};
 
 /// Reads events until the watch has reached `revision`.
-async fn read_through(watch: &mut Watch, revision: u64) -> Vec<WatchEvent> {
+pub(super) async fn read_through(watch: &mut Watch, revision: u64) -> Vec<WatchEvent> {
     let mut events = Vec::new();
     while watch.revision() < revision {
         events.extend(watch.next().await.expect("the watch stays open").events);

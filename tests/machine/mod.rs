@@ -11,6 +11,7 @@ mod leases;
 mod limits;
 mod members;
 mod node_registry;
+mod prepared;
 mod properties;
 mod puts_and_deletes;
 mod ranges;

@@ -6,14 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chainfire::machine::{ApplyLimits, StateView, range, read_txn};
+use bytes::Bytes;
+use chainfire::machine::{
+    Applied, ApplyLimits, Effort, StateView, prepare, range, read_txn, validate,
+};
 use chainfire::storage::{FatalWatch, StateOptions, StateStore};
-use chainfire::types::{ClientId, KeyRange, Operation, Principal, RequestName};
+use chainfire::types::{ClientId, Command, KeyRange, Operation, Principal, RequestName};
 use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
 use crate::storage_state::support::{
-    apply, build_snapshot, entry, install_snapshot, manual_flush, next_index, open, pairs,
+    apply, build_snapshot, encoded_entry, entry, install_snapshot, manual_flush, next_index, open,
+    pairs,
 };
 use crate::support::clients::Clients;
 use crate::support::generator::{Generator, Revisions};
@@ -30,6 +34,8 @@ struct History {
     generator: Generator,
     clients: Clients,
     model: MemoryView,
+    /// In a history of format 5, an earlier state on which the leader prepares the writes.
+    leader: Option<MemoryView>,
     path: TempDir,
     store: StateStore,
     watch: FatalWatch,
@@ -43,7 +49,18 @@ impl History {
         let path = TempDir::new().unwrap();
         let (store, watch) = open(path.path(), options.clone()).unwrap();
         let (model, seen_clients) = (MemoryView::new(), BTreeSet::new());
-        Self { seed, options, generator, clients, model, path, store, watch, seen_clients }
+        Self {
+            seed,
+            options,
+            generator,
+            clients,
+            model,
+            leader: None,
+            path,
+            store,
+            watch,
+            seen_clients,
+        }
     }
 
     async fn run(&mut self) {
@@ -87,14 +104,29 @@ impl History {
                 }
                 _ => self.clients.next_command(&mut self.generator, revisions),
             };
-            let applied = self.model.apply_within(&command, &self.options.apply_limits);
+            let (applied, encoded) = self.apply_to_model(&command);
             self.clients.deliver_response(&mut self.generator, &command, &applied.response);
             if let Some(RequestName::Session(id)) = command.request_id {
                 self.seen_clients.insert(id.client);
             }
-            entries.push(entry(next_index(&self.store) + offset, &command));
+            entries.push(encoded_entry(next_index(&self.store) + offset, encoded));
         }
         apply(&self.store, entries).await.unwrap_or_else(|error| panic!("{context}: {error}"));
+    }
+
+    fn apply_to_model(&mut self, command: &Command) -> (Applied, Bytes) {
+        let (operation, limits) = (&command.operation, &self.options.apply_limits);
+        if let Some(leader) = &mut self.leader
+            && validate(operation).is_ok()
+        {
+            if self.generator.chance(40) {
+                leader.clone_from(&self.model);
+            }
+            if let Ok(Some(prepared)) = prepare(5, leader, operation, limits, Effort::Full) {
+                return self.model.apply_prepared(command, prepared, limits);
+            }
+        }
+        (self.model.apply_within(command, limits), command.encode())
     }
 
     fn read(&mut self, context: &str) {
@@ -199,26 +231,38 @@ impl History {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_histories_agree_with_a_state_in_memory() {
-    let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
-        .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
-    for seed in base_seed..base_seed + HISTORIES {
+    for seed in seeds(0, HISTORIES) {
         History::new(seed, manual_flush()).run().await;
     }
 }
 
 /// Nearly every delete of several keys is staged, and written in many steps.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
-    let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
-        .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
+fn staging() -> StateOptions {
     let apply_limits = ApplyLimits {
         delete_keys_at_once_max: 1,
         delete_step_keys: 1,
         deletes_staged_max: 3,
         ..ApplyLimits::default()
     };
-    for seed in base_seed + 900..base_seed + 900 + HISTORIES {
-        let options = StateOptions { apply_limits, ..manual_flush() };
-        History::new(seed, options).run().await;
+    StateOptions { apply_limits, ..manual_flush() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
+    for seed in seeds(900, HISTORIES) {
+        History::new(seed, staging()).run().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_histories_of_prepared_writes_agree_with_a_state_in_memory() {
+    for seed in seeds(1_800, HISTORIES / 2) {
+        History { leader: Some(MemoryView::new()), ..History::new(seed, staging()) }.run().await;
+    }
+}
+
+fn seeds(first: u64, count: u64) -> std::ops::Range<u64> {
+    let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
+        .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
+    base_seed + first..base_seed + first + count
 }

@@ -1,18 +1,24 @@
 //! Transactions whose ranges the leader has scanned at an earlier revision.
 
-use chainfire::machine::{ApplyLimits, RequestRules, StoredResponse, apply_logged, scan_txn};
-use chainfire::storage::StateStore;
+use chainfire::machine::{
+    ApplyLimits, Effort, OUTDATED, RequestRules, StateView as _, StoredResponse, Visits,
+    apply_logged, evaluate_txn, prepare, refresh, scan_txn,
+};
+use chainfire::storage::{StateOptions, StateStore};
 use chainfire::types::command_format::COMMAND_FORMAT_4;
 use chainfire::types::scanned::Scanned;
 use chainfire::types::{
     CompactRequest, Compare, CompareOperator, CompareTarget, DeleteRangeRequest, KeyRange,
-    LogCommand, LogOperation, Operation, OperationError, PutRequest, RangeRequest, TxnOperation,
-    TxnRequest,
+    LogCommand, LogOperation, Operation, OperationError, OperationResponse, PutRequest,
+    RangeRequest, Sort, SortOrder, SortTarget, TxnOperation, TxnRequest,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::storage_state::support::{command, execute, manual_flush, open};
+use crate::storage_state::support::{
+    apply, command, encoded_entry, execute, manual_flush, next_index, open, pairs,
+};
+use crate::support::requests::{all_of, delete, txn_delete, txn_put, txn_range};
 
 const RULES: RequestRules = RequestRules::of_format(COMMAND_FORMAT_4);
 
@@ -31,6 +37,14 @@ fn range(random: &mut StdRng) -> KeyRange {
         std::cmp::Ordering::Equal => KeyRange::single(one),
         std::cmp::Ordering::Greater => KeyRange::between(other, one),
     }
+}
+
+fn sort(random: &mut StdRng) -> Option<Sort> {
+    use SortTarget::{CreateRevision, Key, ModRevision, Value, Version};
+    let target =
+        *[Key, Version, CreateRevision, ModRevision, Value].get(random.random_range(0..8))?;
+    let order = if random.random() { SortOrder::Ascending } else { SortOrder::Descending };
+    Some(Sort { target, order })
 }
 
 fn txn(random: &mut StdRng, revision: u64, depth: u32) -> TxnRequest {
@@ -52,6 +66,8 @@ fn txn(random: &mut StdRng, revision: u64, depth: u32) -> TxnRequest {
             count_only: random.random(),
             skip_count: random.random_ratio(1, 4),
             revision: if random.random_ratio(1, 5) { revision } else { 0 },
+            sort: sort(random),
+            max_mod_revision: if random.random_ratio(1, 4) { revision } else { 0 },
             ..RangeRequest::new(range(random))
         }),
     };
@@ -133,4 +149,108 @@ async fn apply_does_not_repeat_the_scans_of_the_leader() {
     assert_eq!(responses(&store, (request.clone(), scanned), &few), [expected, refused]);
     let [with, _] = responses(&store, (request, too_long), &all);
     assert!(matches!(with, Err(OperationError::TooManyKeysVisited { .. })), "{with:?}");
+}
+
+/// Applies up to three puts and deletes of single keys.
+async fn write_some(store: &StateStore, random: &mut StdRng) {
+    for _ in 0..random.random_range(0..4) {
+        let operation = match random.random_ratio(1, 5) {
+            true => delete(KeyRange::single(key(random))),
+            false => Operation::Put(put(key(random), random.random_range(0..8))),
+        };
+        execute(store, operation).await;
+    }
+}
+
+fn logged(operation: LogOperation) -> LogCommand {
+    LogCommand { operation, ..command(delete(KeyRange::all())).into() }
+}
+
+#[tokio::test]
+async fn findings_change_no_outcome_whatever_is_written_after_them() {
+    let limits = ApplyLimits { delete_keys_at_once_max: 1, ..ApplyLimits::default() };
+    let directories = [(); 2].map(|()| tempfile::tempdir().expect("created"));
+    let options = || StateOptions { apply_limits: limits, ..manual_flush() };
+    let [store, plain] =
+        directories.each_ref().map(|it| open(it.path(), options()).expect("opened").0);
+    let (mut random, view) = (StdRng::seed_from_u64(2), || store.view().expect("read"));
+    let (mut applied, mut staged_together) = (0, 0);
+    for round in 0..2_000 {
+        let mut request = txn(&mut random, view().revision(), 2);
+        request
+            .success
+            .extend((0..2).filter(|_| round % 8 == 0).map(|_| txn_delete(range(&mut random))));
+        let operation = Operation::Txn(request.clone());
+        let mut prepared = prepare(5, &view(), &operation, &limits, Effort::Full).expect("read");
+        for seed in [2 * round, 2 * round + 1] {
+            prepared = prepared.and_then(|it| refresh(&view(), it, &limits).expect("read"));
+            write_some(&store, &mut StdRng::seed_from_u64(seed)).await;
+            write_some(&plain, &mut StdRng::seed_from_u64(seed)).await;
+        }
+        if let Some(revision) = view().staged_deletes().first().map(|staged| staged.revision) {
+            execute(&store, Operation::ContinueDelete { revision, keys: 3 }).await;
+        }
+        if round % 200 == 0 {
+            store.flush().await.expect("written");
+        }
+        let Some(prepared) = prepared.map(logged) else { continue };
+        let response = apply_logged(5, &view(), &prepared, &limits).expect("read").response;
+        if response == Err(OUTDATED) {
+            continue;
+        }
+        let expected = apply_logged(
+            4,
+            &plain.view().expect("read"),
+            &logged(operation.clone().into()),
+            &limits,
+        );
+        assert_eq!(response, expected.expect("read").response, "round {round}: {request:?}");
+        let before = view().revision();
+        apply(&store, [encoded_entry(next_index(&store), prepared.encode_in(5))])
+            .await
+            .expect("applied");
+        execute(&plain, operation).await;
+        let [found, expected] = [&store, &plain].map(|store| {
+            let view = store.view().expect("read");
+            let all = pairs(&view, &KeyRange::all(), view.revision()).into_iter();
+            Vec::from_iter(all.map(|(key, (meta, value))| (key, meta.mod_revision.main, value)))
+        });
+        assert_eq!(found, expected, "round {round}: {request:?}");
+        // A response that is too large for the log is computed in this way.
+        if let (Ok(OperationResponse::Txn(response)), mut earlier) = (response, view()) {
+            assert!(earlier.rewind(before).expect("read"));
+            let again = evaluate_txn(&earlier, &request, usize::MAX, Visits::unlimited());
+            assert_eq!(again.expect("read"), Some(Ok(response)), "round {round}");
+            applied += 1;
+        }
+        let staged = view().staged_deletes().iter().filter(|it| it.revision > before).count();
+        staged_together += usize::from(staged > 1);
+    }
+    assert!(applied > 1_000 && staged_together > 5, "{applied}, {staged_together}");
+}
+
+#[tokio::test]
+async fn the_leader_learns_to_skip_deleted_keys_while_others_are_put() {
+    let directory = tempfile::tempdir().expect("created");
+    let (store, _fatal) = open(directory.path(), manual_flush()).expect("opened");
+    for group in 0..200 {
+        let puts = (0..100).map(|number| txn_put(format!("lock/{group}/{number}"), "")).collect();
+        execute(&store, Operation::Txn(all_of(puts))).await;
+        execute(&store, delete(KeyRange::prefix(format!("lock/{group}/")))).await;
+    }
+    let lock =
+        Operation::Txn(all_of(vec![txn_range(KeyRange::prefix("lock/")), txn_put("lock/own", "")]));
+    let quick =
+        |view| prepare(5, &view, &lock, &ApplyLimits::default(), Effort::Quick).expect("read");
+    // After the flush, this view does not see the put.
+    let earlier = store.view().expect("read");
+    store.flush().await.expect("written");
+    execute(&store, Operation::Put(put("lock/100/new".into(), 1))).await;
+    assert_eq!(quick(earlier), None, "20,000 deleted keys take a full scan");
+    for _ in 0..2 {
+        let Some(LogOperation::Prepared(prepared)) = quick(store.view().expect("read")) else {
+            panic!("the leader skips the deleted keys, which a follower would have to pass");
+        };
+        assert_eq!(prepared.1.ranges[0].keys, ["lock/100/new"]);
+    }
 }

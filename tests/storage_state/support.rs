@@ -72,7 +72,12 @@ pub(crate) fn entry(index: u64, command: &Command) -> RaftEntry {
 /// An entry with a batch of commands.
 pub(crate) fn entry_of(index: u64, commands: &[Command]) -> RaftEntry {
     let commands: Vec<Bytes> = commands.iter().map(Command::encode).collect();
-    let payload = EntryPayload::Normal(EncodedCommands(join_commands(&commands)));
+    encoded_entry(index, join_commands(&commands))
+}
+
+/// An entry with commands that are encoded already.
+pub(crate) fn encoded_entry(index: u64, commands: Bytes) -> RaftEntry {
+    let payload = EntryPayload::Normal(EncodedCommands(commands));
     RaftEntry { log_id: log_id(1, index), payload }
 }
 

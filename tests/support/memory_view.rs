@@ -3,6 +3,7 @@
 //! It panics if a change breaks an invariant that the storage relies on: revisions advance by one,
 //! sub-revisions number the writes consecutively, and only existing keys are deleted.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,16 +12,22 @@ use bytes::Bytes;
 use chainfire::machine::{
     Applied, ApplyLimits, Change, Forgotten, KeptSignature, LeaseTotals, Recorded, ResponseBytes,
     Session, SessionLookup, SessionTotals, SignatureTotals, StateView, StoredResponse,
-    VersionVisitor, Visits, apply_within, due_ms, kept_bytes,
+    VersionVisitor, Visits, apply_logged, apply_within, due_ms, kept_bytes,
 };
 use chainfire::types::staged_delete::covering;
 use chainfire::types::{
-    AccessTables, ClientId, Command, KeyRange, Lease, LeaseId, NodeId, OperationResponse,
-    PeerAddress, Principal, Revision, SignatureKey, StagedDelete, StoreRegistry, VersionMeta,
+    AccessTables, ClientId, Command, KeyRange, Lease, LeaseId, LogCommand, LogOperation, NodeId,
+    OperationResponse, PeerAddress, Principal, Revision, SignatureKey, StagedDelete, StoreRegistry,
+    VersionMeta,
 };
 
 /// One version of a key. A tombstone has no metadata.
 type Version = (Revision, Option<VersionMeta>);
+
+thread_local! {
+    /// How many records of keys the views of this thread have read, whether the keys exist or not.
+    pub(crate) static RECORDS_READ: Cell<usize> = const { Cell::new(0) };
+}
 
 /// A state in memory with its history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +95,21 @@ impl MemoryView {
         applied
     }
 
+    /// Applies a command of format 5 in which the leader has replaced the operation by `prepared`.
+    /// Returns its encoding too.
+    pub(crate) fn apply_prepared(
+        &mut self,
+        command: &Command,
+        prepared: LogOperation,
+        limits: &ApplyLimits,
+    ) -> (Applied, Bytes) {
+        let encoded = LogCommand { operation: prepared, ..command.clone().into() }.encode_in(5);
+        let (logged, format) = LogCommand::decode(&encoded).expect("what was encoded decodes");
+        let Ok(applied) = apply_logged(format, self, &logged, limits);
+        self.commit(command, &applied.changes);
+        (applied, encoded)
+    }
+
     /// Applies the changes that a command produced, and advances the replicated time.
     pub(crate) fn commit(&mut self, command: &Command, changes: &[Change]) {
         self.apply_changes(changes);
@@ -136,7 +158,8 @@ impl MemoryView {
             Change::StageDelete(staged) => {
                 assert_eq!(staged.revision, self.revision, "it is staged at the new revision");
                 let last = self.deletes.last();
-                assert!(last.is_none_or(|last| last.revision < staged.revision), "in order");
+                assert!(last.is_none_or(|last| last.revision <= staged.revision), "in order");
+                assert_eq!(staged.next_sub, self.writes, "tombstones follow the other writes");
                 self.deletes.push(staged);
             }
             Change::WriteTombstone { key, revision } => self.write_tombstone(key, revision),
@@ -146,8 +169,8 @@ impl MemoryView {
                 (staged.cursor, staged.deleted) = (cursor, deleted);
             }
             Change::FinishDelete { revision, .. } => {
-                self.staged(revision);
-                self.deletes.retain(|staged| staged.revision != revision);
+                let first = self.deletes.iter().position(|staged| staged.revision == revision);
+                self.deletes.remove(first.expect("the delete is staged"));
             }
             Change::Compact(revision) => self.compact(revision),
             Change::RecordResponse { client, recorded } => self.record(client, recorded),
@@ -203,7 +226,8 @@ impl MemoryView {
     fn write_tombstone(&mut self, key: Bytes, revision: Revision) {
         let staged = self.staged(revision.main);
         assert_eq!(revision.sub, staged.next_sub, "tombstones are counted");
-        staged.next_sub += 1;
+        let shared = self.deletes.iter_mut().filter(|staged| staged.revision == revision.main);
+        shared.for_each(|staged| staged.next_sub += 1);
         let versions = self.history.get_mut(&key).expect("a deleted key has versions");
         let (newest, meta) = *versions.last().expect("a key is kept while it has a version");
         assert!(newest < revision && meta.is_some(), "a deleted key existed");
@@ -278,6 +302,7 @@ impl MemoryView {
 
     /// The newest version of a key at a main revision.
     fn version_at(versions: &[Version], at: u64) -> Option<VersionMeta> {
+        RECORDS_READ.set(RECORDS_READ.get() + 1);
         versions.iter().rfind(|(revision, _)| revision.main <= at)?.1
     }
 }
@@ -322,6 +347,25 @@ impl StateView for MemoryView {
             }
         }
         Ok(())
+    }
+
+    fn changed_keys(
+        &self,
+        after: u64,
+        admits: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<Option<Vec<Bytes>>, Infallible> {
+        assert!(after >= self.compact_revision, "{after} is readable");
+        let mut keys = Vec::new();
+        for (key, versions) in &self.history {
+            for (revision, _) in versions.iter().filter(|(revision, _)| revision.main > after) {
+                RECORDS_READ.set(RECORDS_READ.get() + 1);
+                if !admits(key.len() + self.values.get(revision).map_or(0, Bytes::len)) {
+                    return Ok(None);
+                }
+                keys.push(key.clone());
+            }
+        }
+        Ok(Some(keys))
     }
 
     fn value(&self, revision: Revision) -> Result<Bytes, Infallible> {

@@ -304,6 +304,7 @@ impl WireSize for ForwardedWrite {
             LogOperation::Base(operation) => operation.wire_bytes(),
             LogOperation::Import(step) => step.encoded_bytes() + PART_BYTES,
             LogOperation::Etcd(_) => PART_BYTES + 2 * URLS_BYTES_MAX,
+            LogOperation::Prepared(prepared) => prepared.0.wire_bytes(),
             LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
             LogOperation::SetAuthEnabled(_)
             | LogOperation::InitializeStore(_)

@@ -58,6 +58,7 @@ impl LogOperation {
             | Self::ReportSpace(_)
             | Self::ReplaceStoreId(_)
             | Self::Etcd(_)
+            | Self::Prepared(_)
             | Self::ScannedTxn(_) => None,
         }
     }

@@ -6,6 +6,7 @@
 mod compared;
 mod model;
 mod permissions;
+mod prepared;
 mod whole_sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use chainfire::machine::{
     apply, events, range, read_txn,
 };
 use chainfire::types::{
-    ClientId, Command, EventKind, KeyRange, Operation, OperationError, OperationResponse,
+    ClientId, Command, EventKind, KeyRange, KeyValue, Operation, OperationError, OperationResponse,
     RangeRequest, RequestName, Revision,
 };
 
@@ -152,7 +153,9 @@ fn staged_deletes_equal_plain_ones_at_every_step() {
 struct History {
     limits: ApplyLimits,
     /// The events of each staged delete so far.
-    staged_events: BTreeMap<u64, Vec<Bytes>>,
+    staged_events: BTreeMap<u64, Vec<(Bytes, Option<KeyValue>)>>,
+    /// In a history of format 5, an earlier state on which the leader prepares the writes.
+    leader: Option<MemoryView>,
     seed: u64,
     generator: Generator,
     clients: Clients,
@@ -170,6 +173,7 @@ impl History {
         Self {
             limits: ApplyLimits::default(),
             staged_events: BTreeMap::new(),
+            leader: None,
             seed,
             generator,
             clients,
@@ -238,7 +242,7 @@ impl History {
         let revisions = self.revisions();
         let sessions = self.store.sessions.len();
         let masked = masked_keys(&self.store);
-        let applied = self.store.apply_within(command, &self.limits);
+        let Some(applied) = self.apply(command, coverage) else { return };
         // The model stages no deletes, so it adopts the errors that only staged deletes cause.
         let refused = match &applied.response {
             Err(OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. }) => {
@@ -304,21 +308,30 @@ impl History {
         let index = self.generator.below(self.store.deletes.len() as u64) as usize;
         // Occasionally target a delete that is already finished.
         let revision = self.store.deletes[index].revision - u64::from(self.generator.chance(5));
+        // Only a delete that a client waits for reports the count of its steps.
+        let is_counted = self.leader.is_none()
+            || self
+                .store
+                .deletes
+                .iter()
+                .any(|it| it.revision == revision && it.request_id.is_some());
         let command =
             self.clients.cluster_command(Operation::ContinueDelete { revision, keys: u64::MAX });
-        let applied = self.store.apply_within(&command, &self.limits);
+        let applied = self.apply(&command, coverage).expect("a step never waits");
         let decided = Some(applied.response.clone());
         assert_eq!(self.model.apply_or(&command, decided), applied.response, "{context}");
         self.collect_staged_events(&applied, context);
         for change in &applied.changes {
-            if let Change::FinishDelete { revision, deleted } = change {
-                let actual = self.staged_events.remove(revision).unwrap_or_default();
-                assert_eq!(actual.len() as u64, *deleted, "{context}, revision {revision}");
-                let actual: BTreeSet<_> = actual.into_iter().map(|key| (key, None)).collect();
+            if let Change::FinishDelete { revision, deleted } = change
+                && self.store.deletes.iter().all(|staged| staged.revision != *revision)
+            {
+                let mut actual = self.staged_events.remove(revision).unwrap_or_default();
+                if is_counted {
+                    assert_eq!(actual.len() as u64, *deleted, "{context}, revision {revision}");
+                }
+                actual.sort_by(|left, right| left.0.cmp(&right.0));
                 let (before, after) = (revision - 1, *revision);
                 let expected = difference(self.model.state_at(before), self.model.state_at(after));
-                let expected: BTreeSet<_> =
-                    expected.into_iter().map(|(key, pair)| (key, pair.map(|_| ()))).collect();
                 assert_eq!(actual, expected, "{context}, revision {revision}");
                 count(coverage, "delete finished");
             }
@@ -331,7 +344,7 @@ impl History {
             if let Change::WriteTombstone { key, revision } = change {
                 let actual = self.staged_events.entry(revision.main).or_default();
                 assert_eq!(revision.sub as usize, actual.len(), "{context}");
-                actual.push(key.clone());
+                actual.push((key.clone(), None));
             }
         }
     }
@@ -339,9 +352,6 @@ impl History {
     /// Checks that the events are exactly the difference between the two states.
     fn check_events(&mut self, applied: &Applied, before: u64, context: &str) {
         self.collect_staged_events(applied, context);
-        if is_staged(applied) {
-            return;
-        }
         let plain: Vec<_> = applied
             .changes
             .iter()
@@ -362,6 +372,10 @@ impl History {
         }
         actual.sort_by(|left, right| left.0.cmp(&right.0));
         let actual: Vec<_> = actual.into_iter().map(|(key, pair, _)| (key, pair)).collect();
+        if is_staged(applied) {
+            self.staged_events.insert(self.model.revision(), actual);
+            return;
+        }
         let expected =
             difference(self.model.state_at(before), self.model.state_at(self.model.revision()));
         assert_eq!(actual, expected, "{context}");

@@ -127,6 +127,17 @@ impl Writes {
                 }
                 other => Ok(OperationResponse::AlreadyApplied(Box::new(other))),
             },
+            // The response is final, but the client may compact or watch its revision next.
+            Ok(response @ (OperationResponse::Txn(_) | OperationResponse::DeleteRange(_))) => {
+                let (revision, mut deletes) =
+                    (response.made_revision(), self.engine.state().staged_deletes());
+                if deletes.borrow().find(revision).is_some() {
+                    let written = deletes.wait_for(|deletes| deletes.find(revision).is_none());
+                    let half = deadline.saturating_duration_since(Instant::now()) / 2;
+                    drop(Box::pin(tokio::time::timeout(half, written)).await);
+                }
+                Ok(response)
+            }
             other => other,
         }
     }

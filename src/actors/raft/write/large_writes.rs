@@ -36,7 +36,7 @@ const TRACKED_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 pub(super) enum Attempt {
     /// The response is known.
     Done(Result<AppliedWrite, RequestError>),
-    /// No leader accepted the write, so it is in no log.
+    /// The write is in no log, or its command has changed nothing and left no response.
     NotAccepted(String),
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `propose` is the main path. It uses `queue` (batching into log entries), `large_writes` (retries
 //! of large writes) and `counts`. The leader rejects writes when a member is out of `space`, drives
-//! large `deletes` in steps, and runs a transaction's long `scans` before proposing it. A follower
+//! large `deletes` in steps, and runs a write's long `scans` before proposing it. A follower
 //! uses `forward` to send writes to the leader, in `batches` where possible.
 
 mod batch_queue;

@@ -19,11 +19,14 @@ use super::Writes;
 use super::counts::Pending;
 use super::large_writes::{Attempt, Outcome};
 use super::queue::ProposedEntry;
+use super::scans::CONTENDED;
 use crate::actors::raft::engine::Leadership;
 use crate::clock;
 use crate::consensus::{EncodedCommands, OutcomeCallback, TypeConfig};
+use crate::machine::OUTDATED;
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::telemetry::SlowPart;
+use crate::types::command::stamp;
 use crate::types::entry_commands::join_commands;
 use crate::types::{LogCommand, LogOperation, OperationResponse, RequestError};
 
@@ -82,7 +85,7 @@ impl Writes {
             Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
             Err(refusal) => return Attempt::Done(Err(refusal)),
         }
-        let command = match self.scanned(&write.operation, format, deadline).await {
+        let command = match self.scanned(write, format, deadline).await {
             Ok(operation) => self.command(write, operation).encode_in(format),
             Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
             Err(refusal) => return Attempt::Done(Err(refusal)),
@@ -116,10 +119,12 @@ impl Writes {
                 proposals = self.queue.next() => proposals,
                 () = &mut stopped => return self.queue.close(),
             };
+            // Read here, the times are in log order unless the clock itself steps back.
+            let wall_time_ms = u64::try_from(clock::wall().as_millis()).unwrap_or(u64::MAX);
             for ProposedEntry { proposals, permit } in proposals {
                 let (commands, waiting): (Vec<_>, Vec<_>) = proposals
                     .into_iter()
-                    .map(|proposal| (proposal.command, proposal.responder))
+                    .map(|proposal| (stamp(proposal.command, wall_time_ms), proposal.responder))
                     .unzip();
                 let commands = EncodedCommands(join_commands(&commands));
                 let responder = OutcomeCallback::new(move |written| {
@@ -151,8 +156,13 @@ fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResu
         Ok(written) => {
             let index = written.log_id.index;
             for (caller, response) in waiting.into_iter().zip(written.data.0) {
-                let applied = response.map(|response| AppliedWrite { index, response });
-                let _ = caller.send(Attempt::Done(applied.map_err(RequestError::from)));
+                let _ = caller.send(match response {
+                    Ok(response) => Attempt::Done(Ok(AppliedWrite { index, response })),
+                    Err(refusal) if refusal == OUTDATED => {
+                        Attempt::NotAccepted(CONTENDED.to_owned())
+                    }
+                    Err(refusal) => Attempt::Done(Err(refusal.into())),
+                });
             }
         }
         Err(error) => {
@@ -166,8 +176,10 @@ fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResu
 /// Waits until a command is committed and applied.
 async fn committed(outcome: oneshot::Receiver<Attempt>, pending: Pending) -> Attempt {
     let attempt = outcome.await.unwrap_or_else(|_dropped| unknown("consensus stopped"));
-    if let Attempt::Done(Ok(_) | Err(RequestError::Operation(_))) = attempt {
-        pending.committed();
+    match &attempt {
+        Attempt::Done(Ok(_) | Err(RequestError::Operation(_))) => pending.committed(),
+        Attempt::NotAccepted(reason) if reason == CONTENDED => pending.committed(),
+        _ => {}
     }
     attempt
 }

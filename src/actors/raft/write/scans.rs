@@ -1,5 +1,5 @@
-//! Evaluates long transactions on the leader before they enter the log, so that their scans do not
-//! hold up apply (`machine::scans`).
+//! Scans the long ranges of a write on the leader before it enters the log, so that they do not hold
+//! up apply ([`machine::prepare`]).
 //!
 //! One long scan runs at a time. It continues when its caller gives up, and a retry picks up its
 //! result.
@@ -13,71 +13,79 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
 use crate::failpoint::crash_point;
-use crate::machine::{self, ApplyLimits, RequestRules, StateView as _};
+use crate::machine::{self, ApplyLimits, Effort};
+use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::storage::{StateStore, StorageError};
-use crate::types::command_format::COMMAND_FORMAT_4;
-use crate::types::limits::KEYS_VISITED_FACTOR;
-use crate::types::scanned::Scanned;
-use crate::types::{LogOperation, Operation, RequestError, TxnRequest};
+use crate::types::{LogOperation, Operation, RequestError, RequestName};
 
-/// A transaction that visits at most this many keys is evaluated when it is applied.
-const SHORT_VISITS_MAX: u64 = 4_096;
 /// How many results are kept for a retry, and for how long.
 const WAITING_MAX: usize = 8;
 const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Why a write is prepared again.
+pub(super) const CONTENDED: &str =
+    "the write is waiting for other writes to its ranges, or for large deletes";
+
+/// The operation to propose, or `None` if it must be prepared again.
+type Prepared = Result<Option<LogOperation>, StorageError>;
 
 /// The long scans of this leader.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LongScans {
     running: Arc<tokio::sync::Mutex<()>>,
-    finished: Arc<Mutex<VecDeque<(TxnRequest, Scanned, Instant)>>>,
+    finished: Arc<Mutex<VecDeque<(Operation, LogOperation, Instant)>>>,
 }
 
 impl LongScans {
-    fn take(&self, request: &TxnRequest) -> Option<Scanned> {
-        let mut finished = self.finished.lock();
-        finished.retain(|(_, _, at)| at.elapsed() < WAIT_MAX);
-        let position = finished.iter().position(|(scanned, ..)| scanned == request)?;
-        finished.remove(position).map(|(_, scanned, _)| scanned)
-    }
-
-    /// Returns `None` for a transaction that is short, or that the state machine rejects without a
-    /// scan.
-    async fn scan(
+    async fn prepare(
         &self,
         state: &StateStore,
-        request: &TxnRequest,
-        rules: RequestRules,
-    ) -> Result<Option<Scanned>, StorageError> {
-        let scan = |limits: ApplyLimits| {
-            let (state, request) = (state.clone(), request.clone());
-            move || -> Result<Option<Scanned>, StorageError> {
+        operation: &Operation,
+        request_id: Option<RequestName>,
+        format: u8,
+    ) -> Prepared {
+        let limits = ApplyLimits::default();
+        let prepare = |effort| {
+            let (state, operation) = (state.clone(), operation.clone());
+            move || {
                 let view = state.view()?;
-                if view.access().is_importing() || rules.validate_txn(&request).is_err() {
-                    return Ok(None);
+                // A client polls a staged delete by retrying it, and must not wait for a scan each time.
+                if request_id.is_some_and(|request| view.has_response(&request)) {
+                    return Ok(Some(operation.into()));
                 }
-                machine::scan_txn(&view, &request, &limits, rules).map(Some)
+                machine::prepare(format, &view, &operation, &limits, effort)
             }
         };
-        let keys_visited_max = SHORT_VISITS_MAX / KEYS_VISITED_FACTOR;
-        let short = blocking(scan(ApplyLimits { keys_visited_max, ..ApplyLimits::default() }));
-        if !short.await?.is_some_and(|scanned| scanned.is_too_long) {
-            return Ok(None);
+        if let Some(prepared) = blocking(prepare(Effort::Quick)).await? {
+            return Ok(Some(prepared));
         }
-        if let Some(scanned) = self.take(request) {
+        let Some(scanned) = self.scan(operation, prepare(Effort::Full)).await? else {
+            return Ok(None);
+        };
+        let state = state.clone();
+        let refreshed = blocking(move || machine::refresh(&state.view()?, scanned, &limits)).await;
+        self.finished.lock().retain(|(scanned, ..)| scanned != operation);
+        refreshed
+    }
+
+    async fn scan(
+        &self,
+        operation: &Operation,
+        scan: impl FnOnce() -> Prepared + Send + 'static,
+    ) -> Prepared {
+        if let Some(scanned) = self.result_for(operation) {
             return Ok(Some(scanned));
         }
         let running = Arc::clone(&self.running).lock_owned().await;
-        if let Some(scanned) = self.take(request) {
+        if let Some(scanned) = self.result_for(operation) {
             return Ok(Some(scanned));
         }
-        let (long, finished) = (scan(ApplyLimits::default()), Arc::clone(&self.finished));
-        let (kept, now) = (request.clone(), Instant::now());
-        let scanned = blocking(move || {
+        let (finished, kept, now) = (Arc::clone(&self.finished), operation.clone(), Instant::now());
+        blocking(move || {
             crash_point("txn.scan");
             let started = crate::clock::monotonic();
-            let scanned = long()?;
+            let scanned = scan()?;
             let mut finished = finished.lock();
             finished.truncate(WAITING_MAX - 1);
             if let Some(scanned) = &scanned {
@@ -85,39 +93,38 @@ impl LongScans {
             }
             drop((finished, running));
             Ok(scanned)
-        });
-        let scanned = scanned.await;
-        self.take(request);
-        scanned
+        })
+        .await
+    }
+
+    fn result_for(&self, operation: &Operation) -> Option<LogOperation> {
+        let mut finished = self.finished.lock();
+        finished.retain(|(_, _, at)| at.elapsed() < WAIT_MAX);
+        finished.iter().find(|(scanned, ..)| scanned == operation).map(|it| it.1.clone())
     }
 }
 
 impl Writes {
-    /// Returns the operation to propose in `format`. A long transaction carries the results of its
+    /// Returns the operation to propose in `format`. One with long ranges carries the results of their
     /// scans.
     pub(super) async fn scanned(
         &self,
-        operation: &LogOperation,
+        write: &ForwardedWrite,
         format: u8,
         deadline: Instant,
     ) -> Result<LogOperation, RequestError> {
-        let (Some(Operation::Txn(request)), true) =
-            (operation.base(), format >= COMMAND_FORMAT_4 && operation.may_take_long())
+        let ForwardedWrite { operation, request_id, .. } = write;
+        let Some(operation) = operation.base().filter(|it| machine::needs_preparing(it, format))
         else {
             return Ok(operation.clone());
         };
-        let scan = Box::pin(self.scans.scan(
-            self.engine.state(),
-            request,
-            RequestRules::of_format(format),
-        ));
-        let Ok(scanned) = timeout_at(self.engine.leader_wait_deadline(deadline), scan).await else {
-            let reason = "the ranges of the transaction are still being read".to_owned();
-            return Err(RequestError::Unavailable { reason });
-        };
-        Ok(match scanned.map_err(|error| self.engine.unreadable(&error))? {
-            Some(scanned) => LogOperation::ScannedTxn(Box::new((request.clone(), scanned))),
-            None => operation.clone(),
-        })
+        let unavailable = |reason: &str| RequestError::Unavailable { reason: reason.to_owned() };
+        let prepare =
+            Box::pin(self.scans.prepare(self.engine.state(), operation, *request_id, format));
+        let prepared = timeout_at(self.engine.leader_wait_deadline(deadline), prepare).await;
+        prepared
+            .map_err(|_| unavailable("the ranges of the write are still being read"))?
+            .map_err(|error| self.engine.unreadable(&error))?
+            .ok_or_else(|| unavailable(CONTENDED))
     }
 }

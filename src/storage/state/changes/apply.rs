@@ -37,7 +37,7 @@ use crate::storage::state::read::view::View;
 use crate::storage::state::shared::state_core::{StateCore, exceeds};
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
-use crate::types::{LogCommand, LogId, MembershipConfig, Operation, StateHash};
+use crate::types::{LogCommand, LogId, LogOperation, MembershipConfig, Operation, StateHash};
 
 /// The approximate number of commands that are applied before the new position is announced.
 const ANNOUNCED_COMMANDS: usize = 64;
@@ -285,7 +285,11 @@ impl<'a> Applier<'a> {
     ) -> Result<(StoredResponse, Effect), StorageError> {
         let limits = &self.core.options().apply_limits;
         let apply = || machine::apply_logged(format, &self.view, command, limits);
-        let is_step = matches!(command.operation.base(), Some(Operation::ContinueDelete { .. }));
+        let operation = match &command.operation {
+            LogOperation::Prepared(prepared) => Some(&prepared.0),
+            other => other.base(),
+        };
+        let is_step = matches!(operation, Some(Operation::ContinueDelete { .. }));
         let started = is_step.then(monotonic);
         let applied = match command.operation.may_take_long() {
             true => in_place(apply)?,

@@ -51,30 +51,23 @@ pub(crate) fn change(open: &mut Arc<Vec<StagedDelete>>, change: &Change) -> bool
     match change {
         Change::StageDelete(staged) => Arc::make_mut(open).push(staged.clone()),
         Change::WriteTombstone { revision, .. } => {
-            update(open, revision.main, |staged| staged.next_sub = revision.sub + 1);
+            let shared = Arc::make_mut(open).iter_mut().filter(|it| it.revision == revision.main);
+            shared.for_each(|staged| staged.next_sub = revision.sub + 1);
         }
         Change::AdvanceDelete { revision, cursor, deleted } => {
-            update(open, *revision, |staged| {
+            if let Some(staged) = Arc::make_mut(open).iter_mut().find(|it| it.revision == *revision)
+            {
                 (staged.cursor, staged.deleted) = (cursor.clone(), *deleted);
-            });
+            }
         }
         Change::FinishDelete { revision, .. } => {
-            Arc::make_mut(open).retain(|staged| staged.revision != *revision);
+            if let Some(first) = open.iter().position(|staged| staged.revision == *revision) {
+                Arc::make_mut(open).remove(first);
+            }
         }
         _ => return false,
     }
     true
-}
-
-fn update(
-    open: &mut Arc<Vec<StagedDelete>>,
-    revision: u64,
-    change: impl FnOnce(&mut StagedDelete),
-) {
-    let mut staged = Arc::make_mut(open).iter_mut();
-    if let Some(staged) = staged.find(|staged| staged.revision == revision) {
-        change(staged);
-    }
 }
 
 #[cfg(test)]

@@ -67,6 +67,16 @@ impl View {
         bytes_max: usize,
     ) -> Result<EventPage, StorageError> {
         debug_assert!(to <= self.settled_revision());
+        self.written_events(from, to, bytes_max)
+    }
+
+    /// Like [`events`](Self::events), but the tombstones that are not written yet may be missing.
+    pub(super) fn written_events(
+        &self,
+        from: Revision,
+        to: u64,
+        bytes_max: usize,
+    ) -> Result<EventPage, StorageError> {
         let mut merge = Merge::new(from, to, bytes_max);
         for generation in self.generations.iter().flatten() {
             merge.take_memory(generation);
@@ -99,11 +109,7 @@ impl Merge {
     /// Adds one event, and returns whether to read more from its source. `bytes` is the total for
     /// that source.
     fn take(&mut self, revision: Revision, event: Event, bytes: &mut usize) -> bool {
-        let value = match &event.kind {
-            EventKind::Put { value, .. } => value.len(),
-            EventKind::Delete { .. } => 0,
-        };
-        *bytes += event.key.len() + value + EVENT_OVERHEAD_BYTES;
+        *bytes += event_bytes(&event) + EVENT_OVERHEAD_BYTES;
         self.found.insert(revision, event);
         if *bytes < self.bytes_max {
             return true;
@@ -158,6 +164,14 @@ impl Merge {
         let is_all = later.is_empty() && self.complete_to == self.end;
         let next = (!is_all).then_some(self.complete_to);
         EventPage { events: self.found.into_iter().collect(), next }
+    }
+}
+
+/// Returns the size of an event's key and value.
+pub(super) fn event_bytes(event: &Event) -> usize {
+    match &event.kind {
+        EventKind::Put { value, .. } => event.key.len() + value.len(),
+        EventKind::Delete { .. } => event.key.len(),
     }
 }
 

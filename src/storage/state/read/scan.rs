@@ -73,6 +73,7 @@ pub(crate) fn scan(
             return Ok(());
         }
         let Some((start, end)) = span else { break };
+        visits.skipped();
         run.skip(&start);
         rest.key = end;
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::count::count;
+use super::events::event_bytes;
 use super::scan::{ScanRevision, scan};
 use crate::budget::Reservation;
 use crate::machine::{
@@ -33,14 +34,14 @@ use crate::storage::state::memory::sessions::SharedSessions;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::staged_delete::covering;
 use crate::types::{
-    AccessTables, ClientId, KeyRange, Lease, LeaseId, Principal, Revision, SignatureKey,
-    StagedDelete, StoreRegistry, VersionMeta,
+    AccessTables, ClientId, KeyRange, Lease, LeaseId, Principal, RequestName, Revision,
+    SignatureKey, StagedDelete, StoreRegistry, VersionMeta,
 };
 
 /// The state at a fixed revision.
 ///
-/// Sessions are the exception, because a view always sees the current ones. Only apply reads them,
-/// and its view is always current.
+/// Sessions are the exception, because a view always sees the current ones. Only apply reads their
+/// responses, and its view is always current.
 pub struct View {
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
@@ -79,6 +80,17 @@ impl View {
             self.revision = revision;
         }
         Ok(is_stored)
+    }
+
+    /// Returns whether the response to a request is recorded by now.
+    pub(crate) fn has_response(&self, request: &RequestName) -> bool {
+        let sessions = self.sessions.read();
+        match request {
+            RequestName::Signature(request) => sessions.signatures.get(&request.key()).is_some(),
+            RequestName::Session(id) => sessions
+                .get(id.client)
+                .is_some_and(|kept| kept.responses.contains_key(&id.sequence)),
+        }
     }
 
     fn generations(&self) -> impl Iterator<Item = &Generation> {
@@ -198,16 +210,21 @@ impl StateView for View {
     fn changed_keys(
         &self,
         after: u64,
-        changes_max: usize,
+        admits: &mut dyn FnMut(usize) -> bool,
     ) -> Result<Option<Vec<Bytes>>, StorageError> {
         const PAGE_BYTES: usize = 1 << 20;
         let (mut keys, mut next) = (Vec::new(), Some(Revision::new(after + 1, 0)));
-        while let Some(from) = next.filter(|_| keys.len() <= changes_max) {
-            let page = self.events(from, self.revision, PAGE_BYTES)?;
-            keys.extend(page.events.into_iter().map(|(_, event)| event.key));
+        while let Some(from) = next {
+            let page = self.written_events(from, self.revision, PAGE_BYTES)?;
+            for (_, event) in page.events {
+                if !admits(event_bytes(&event)) {
+                    return Ok(None);
+                }
+                keys.push(event.key);
+            }
             next = page.next;
         }
-        Ok((keys.len() <= changes_max).then_some(keys))
+        Ok(Some(keys))
     }
 
     fn value(&self, revision: Revision) -> Result<Bytes, StorageError> {

@@ -5,11 +5,11 @@
 //!
 //! # Invariants
 //! - No key exists in a span at any revision from the span's `since` on. A put splits its span
-//!   before its revision becomes visible. A scan ends a span at a key with a later version, and
-//!   adds none if a put came after the revision it read, which its view may lack.
+//!   before its revision becomes visible. A scan ends a span at a key with a later version, but
+//!   its view may lack later puts. So its span is split at those, or dropped if they are forgotten.
 //! - This is a cache. No result depends on what it holds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -22,6 +22,10 @@ use crate::types::KeyRange;
 const SPANS_MAX: usize = 1_024;
 /// A shorter run of deleted keys costs less to read than to skip.
 const RUN_KEYS_MIN: usize = 64;
+/// A longer run is noted in parts, so that a scan that is slow or ends early still helps the next.
+const RUN_KEYS_MAX: usize = 8_192;
+/// How many of the latest puts are remembered.
+const PUTS_MAX: usize = 1_024;
 
 /// The spans of one state.
 #[derive(Debug, Default)]
@@ -31,8 +35,10 @@ pub(crate) struct DeletedSpans(Mutex<Spans>);
 struct Spans {
     /// By first key. They do not overlap.
     by_start: BTreeMap<Bytes, Span>,
-    /// The main revision of the last put since the tables were opened.
-    last_put: u64,
+    /// The latest puts with their main revisions, oldest first.
+    puts: VecDeque<(u64, Box<[u8]>)>,
+    /// `puts` has every put after this main revision.
+    puts_after: u64,
 }
 
 #[derive(Debug)]
@@ -46,6 +52,13 @@ impl Spans {
     fn containing(&self, key: &[u8]) -> Option<(&Bytes, &Span)> {
         let mut before = self.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         before.next_back().filter(|(_, span)| key < &span.end[..])
+    }
+
+    fn split_at(&mut self, key: &[u8]) {
+        let Some(start) = self.containing(key).map(|(start, _)| start.clone()) else { return };
+        let Some(Span { end, since }) = self.by_start.remove(&start) else { return };
+        self.insert(start, Span { end: Bytes::copy_from_slice(key), since });
+        self.insert([key, &[0]].concat().into(), Span { end, since });
     }
 
     fn insert(&mut self, start: Bytes, span: Span) {
@@ -62,16 +75,18 @@ impl DeletedSpans {
     /// Notes that `key` exists from main revision `revision` on.
     pub(crate) fn put(&self, key: &[u8], revision: u64) {
         let mut spans = self.0.lock();
-        spans.last_put = revision.max(spans.last_put);
-        let Some(start) = spans.containing(key).map(|(start, _)| start.clone()) else { return };
-        let Some(Span { end, since }) = spans.by_start.remove(&start) else { return };
-        spans.insert(start, Span { end: Bytes::copy_from_slice(key), since });
-        spans.insert([key, &[0]].concat().into(), Span { end, since });
+        if spans.puts.len() == PUTS_MAX
+            && let Some((forgotten, _)) = spans.puts.pop_front()
+        {
+            spans.puts_after = spans.puts_after.max(forgotten);
+        }
+        spans.puts.push_back((revision, key.into()));
+        spans.split_at(key);
     }
 
     /// Notes that more puts may follow in `revision`, which an import writes in parts.
     pub(crate) fn leave_open(&self, revision: u64) {
-        self.0.lock().last_put = revision + 1;
+        self.0.lock().puts_after = revision + 1;
     }
 
     /// Returns the start and the end of the first span in `range` that holds at revision `at`.
@@ -85,7 +100,7 @@ impl DeletedSpans {
 
     fn add(&self, mut start: Bytes, end: &[u8], at: u64) {
         let mut spans = self.0.lock();
-        if spans.last_put > at {
+        if spans.puts_after > at {
             return;
         }
         let mut new = Span { end: Bytes::copy_from_slice(end), since: at };
@@ -97,6 +112,10 @@ impl DeletedSpans {
             }
         }
         spans.insert(start, new);
+        let puts = std::mem::take(&mut spans.puts);
+        let later = puts.iter().rev().take_while(|(revision, _)| *revision > at);
+        later.for_each(|(_, key)| spans.split_at(key));
+        spans.puts = puts;
     }
 }
 
@@ -118,6 +137,9 @@ impl<'a> Run<'a> {
 
     /// The scan has passed a deleted key.
     pub(crate) fn pass(&mut self, key: &[u8]) {
+        if self.keys >= RUN_KEYS_MAX {
+            self.end_before(key);
+        }
         self.start.get_or_insert_with(|| Bytes::copy_from_slice(key));
         self.keys += 1;
     }

@@ -1,0 +1,171 @@
+//! What the leader does with a write before it proposes it, so that apply has little work.
+//!
+//! ```text
+//! short ranges (`probe`)  propose the write as it is; apply scans them
+//! long ranges (`finder`)  scan them here, and propose the write with the findings
+//! too long                propose the write with its refusal
+//! ```
+//!
+//! The leader counts every record that it passes, including those of deleted keys. Apply cannot do
+//! that, because members remove compacted records at different times. A refusal goes through the
+//! log too, because only apply knows whether an earlier attempt of the request has succeeded.
+
+use super::budget::Budget;
+use super::failure::{OUTDATED, settle_command};
+use super::finder::Finder;
+use super::{ApplyLimits, RequestRules, StateView, Visits, probe, scan_txn};
+use crate::types::command_format::{COMMAND_FORMAT_4, COMMAND_FORMAT_5};
+use crate::types::findings::Findings;
+use crate::types::limits::{ENVELOPE_BYTES_MAX, KEYS_VISITED_FACTOR, REQUEST_BYTES_CEILING};
+use crate::types::{LogOperation, Operation, OperationError};
+
+/// Apply scans the ranges of a write itself if they have at most this many records.
+const SHORT_RECORDS_MAX: u64 = 4_096;
+/// The maximum number of records in a quick scan.
+const QUICK_RECORDS_MAX: u64 = 16_384;
+/// The spare keys of a quick scan. Few keys change while it runs.
+const QUICK_SPARE_KEYS: u64 = 64;
+/// How many times `keys_visited_max` a full scan may pass.
+const FULL_RECORDS_FACTOR: u64 = 128;
+/// How many records it counts to skip a known run of deleted keys.
+const RECORDS_PER_SKIP: u64 = 8;
+/// The maximum size of an operation with its findings, so that its entry fits into a frame.
+const PREPARED_BYTES_MAX: usize = REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX / 2;
+
+/// How much work [`prepare`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effort {
+    /// A few milliseconds.
+    Quick,
+    /// As much as the operation needs.
+    Full,
+}
+
+/// Returns whether the leader must [`prepare`] an operation for a command of `format`.
+pub fn needs_preparing(operation: &Operation, format: u8) -> bool {
+    let since = match operation {
+        Operation::Txn(_) => COMMAND_FORMAT_4,
+        Operation::DeleteRange(_) | Operation::ContinueDelete { .. } => COMMAND_FORMAT_5,
+        _ => return false,
+    };
+    format >= since && operation.may_take_long()
+}
+
+/// Returns what to propose for an operation. Returns none if it takes more effort, or if it must wait
+/// for other large deletes.
+///
+/// # Errors
+/// The view's error, when the state could not be read.
+pub fn prepare<V: StateView>(
+    format: u8,
+    view: &V,
+    operation: &Operation,
+    limits: &ApplyLimits,
+    effort: Effort,
+) -> Result<Option<LogOperation>, V::Error> {
+    let rules = RequestRules::of_format(format);
+    let unchanged = || Ok(Some(operation.clone().into()));
+    let is_refused = view.access().is_importing() || rules.validate(operation).is_err();
+    if is_refused || !needs_preparing(operation, format) {
+        return unchanged();
+    }
+    match (operation, effort) {
+        (Operation::Txn(request), Effort::Quick) if format == COMMAND_FORMAT_4 => {
+            let keys_visited_max = SHORT_RECORDS_MAX / KEYS_VISITED_FACTOR;
+            let short = ApplyLimits { keys_visited_max, ..*limits };
+            if scan_txn(view, request, &short, rules)?.is_too_long { Ok(None) } else { unchanged() }
+        }
+        (Operation::Txn(request), Effort::Full) if format == COMMAND_FORMAT_4 => {
+            let scanned = scan_txn(view, request, limits, rules)?;
+            Ok(Some(LogOperation::ScannedTxn(Box::new((request.clone(), scanned)))))
+        }
+        (_, Effort::Quick) if probe::is_short(view, operation, limits, SHORT_RECORDS_MAX)? => {
+            unchanged()
+        }
+        (_, Effort::Quick) => {
+            let finder = Finder::scanning(limits, QUICK_SPARE_KEYS);
+            let found = find(view, operation, finder, records(QUICK_RECORDS_MAX))?;
+            Ok(found.filter(|it| !is_too_long(it)).map(|it| with_findings(operation, it)))
+        }
+        (_, Effort::Full) => {
+            let finder = Finder::scanning(limits, limits.delete_keys_at_once_max);
+            let mut found = find(view, operation, finder, full_scan(operation, limits))?;
+            // Findings that apply cannot even use at once would be outdated at every attempt.
+            if let Some(findings) = found.as_ref().filter(|it| it.refusal.is_none()) {
+                let visits = Budget::of_command(limits, rules).visits;
+                found = find(view, operation, Finder::updating(limits, findings), visits)?;
+            }
+            Ok(found.map(|findings| with_findings(operation, findings)))
+        }
+    }
+}
+
+/// Updates the result of [`prepare`] with the writes since, so that apply has to examine only those
+/// in flight. Returns none if the operation must be prepared again.
+///
+/// # Errors
+/// The view's error, when the state could not be read.
+pub fn refresh<V: StateView>(
+    view: &V,
+    prepared: LogOperation,
+    limits: &ApplyLimits,
+) -> Result<Option<LogOperation>, V::Error> {
+    let LogOperation::Prepared(parts) = &prepared else { return Ok(Some(prepared)) };
+    let (operation, findings) = &**parts;
+    if findings.refusal.is_some() || findings.revision == view.revision() {
+        return Ok(Some(prepared));
+    }
+    let finder = Finder::updating(limits, findings);
+    let found = find(view, operation, finder, full_scan(operation, limits))?;
+    Ok(found.filter(|it| !is_too_long(it)).map(|it| with_findings(operation, it)))
+}
+
+/// Evaluates an operation for its findings, and discards its changes.
+fn find<V: StateView>(
+    view: &V,
+    operation: &Operation,
+    mut finder: Finder<'_>,
+    visits: Visits<'static>,
+) -> Result<Option<Findings>, V::Error> {
+    let outcome = finder.execute(view, operation, None, &mut Budget::of_visits(visits));
+    Ok(match settle_command(outcome)? {
+        Err(refusal) if refusal == OUTDATED => None,
+        Err(
+            refusal @ (OperationError::TooManyKeysVisited { .. }
+            | OperationError::ResponseTooLarge { .. }),
+        ) => Some(refused(view.revision(), refusal)),
+        // Apply decides on any other refusal.
+        _ => Some(finder.findings),
+    })
+}
+
+fn with_findings(operation: &Operation, mut findings: Findings) -> LogOperation {
+    let bytes = postcard::experimental::serialized_size(&(operation, &findings))
+        .expect("every field is serializable");
+    if bytes > PREPARED_BYTES_MAX {
+        let (bytes, max) = (bytes as u64, PREPARED_BYTES_MAX as u64);
+        findings = refused(findings.revision, OperationError::RequestTooLarge { bytes, max });
+    }
+    LogOperation::Prepared(Box::new((operation.clone(), findings)))
+}
+
+fn refused(revision: u64, refusal: OperationError) -> Findings {
+    Findings { revision, refusal: Some(refusal), ..Findings::default() }
+}
+
+fn is_too_long(findings: &Findings) -> bool {
+    matches!(findings.refusal, Some(OperationError::TooManyKeysVisited { .. }))
+}
+
+/// Only a transaction has a limit, because any other operation passes each record at most once.
+fn full_scan(operation: &Operation, limits: &ApplyLimits) -> Visits<'static> {
+    match operation {
+        Operation::Txn(_) => records(limits.keys_visited_max.saturating_mul(FULL_RECORDS_FACTOR)),
+        _ => Visits::unlimited(),
+    }
+}
+
+fn records(max: u64) -> Visits<'static> {
+    Visits::of_records(max, RECORDS_PER_SKIP)
+}

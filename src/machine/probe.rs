@@ -1,0 +1,96 @@
+//! Decides whether the ranges of a write are so short that apply may scan them itself.
+//!
+//! Every record counts, whether its key exists or not. So do both branches of a transaction,
+//! because a write in flight may change which of them is taken.
+
+use std::ops::ControlFlow;
+
+use super::failure::{Failure, Outcome, settle_command};
+use super::range::readable_revision;
+use super::selection::visit;
+use super::{ApplyLimits, StateView, Visits};
+use crate::types::{CompareTarget, KeyRange, Operation, SortTarget, TxnOperation, TxnRequest};
+
+/// Returns whether a valid operation passes at most `records_max` records.
+pub(super) fn is_short<V: StateView>(
+    view: &V,
+    operation: &Operation,
+    limits: &ApplyLimits,
+    records_max: u64,
+) -> Result<bool, V::Error> {
+    // A run of deleted keys that this member can skip may be unknown to another member.
+    let visits = Visits::of_records(records_max, u64::MAX);
+    let mut probe = Probe { view, visits, puts: 0, put_bytes: 0 };
+    let probed = match operation {
+        Operation::Txn(request) => probe.txn(request),
+        Operation::DeleteRange(request) if request.prev_kv => probe.range(&request.range, 0, false),
+        Operation::DeleteRange(request) => {
+            probe.first_keys(&request.range, view.revision(), limits.delete_keys_at_once_max)
+        }
+        Operation::ContinueDelete { revision, keys } => {
+            let staged = view.staged_deletes().iter().find(|it| it.revision == *revision);
+            let of_range = staged.filter(|staged| staged.lease == 0);
+            of_range.map_or(Ok(()), |staged| probe.first_keys(&staged.rest(), revision - 1, *keys))
+        }
+        _ => Ok(()),
+    };
+    Ok(settle_command(probed)?.is_ok())
+}
+
+struct Probe<'a, V> {
+    view: &'a V,
+    visits: Visits<'static>,
+    /// The number and the size of the puts so far. Each later range may pass all of them.
+    puts: u64,
+    put_bytes: usize,
+}
+
+impl<V: StateView> Probe<'_, V> {
+    fn txn(&mut self, request: &TxnRequest) -> Outcome<(), V::Error> {
+        for compare in &request.compares {
+            self.range(&compare.range, 0, matches!(compare.target, CompareTarget::Value(_)))?;
+        }
+        for operation in request.success.iter().chain(&request.failure) {
+            match operation {
+                TxnOperation::Range(read) => {
+                    let by_value = read.sort.is_some_and(|sort| sort.target == SortTarget::Value);
+                    self.range(&read.range, read.revision, by_value)?;
+                }
+                TxnOperation::Put(put) => {
+                    self.puts += 1;
+                    self.put_bytes += put.value.len();
+                    if put.ignore_value {
+                        self.range(&KeyRange::single(put.key.clone()), 0, true)?;
+                    }
+                }
+                TxnOperation::DeleteRange(delete) => self.range(&delete.range, 0, false)?,
+                TxnOperation::Txn(nested) => self.txn(nested)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn range(&self, range: &KeyRange, revision: u64, reads_values: bool) -> Outcome<(), V::Error> {
+        let Self { view, visits, .. } = self;
+        visits.spend(if range.is_single() { 0 } else { self.puts })?;
+        visits.value(if reads_values { self.put_bytes } else { 0 });
+        let at = readable_revision(*view, revision).unwrap_or(view.revision());
+        let mut read = Ok(());
+        visit(*view, range, at, visits, &mut |_, meta| {
+            if reads_values {
+                read = view.value_bytes(meta.mod_revision).map(|bytes| visits.value(bytes));
+            }
+            if read.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        read.map_err(Failure::State)
+    }
+
+    /// Passes the records up to the first existing key after `keys` others.
+    fn first_keys(&self, range: &KeyRange, at: u64, keys: u64) -> Outcome<(), V::Error> {
+        let mut seen = 0;
+        visit(self.view, range, at, &self.visits, &mut |_, _| {
+            seen += 1;
+            if seen > keys { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })
+    }
+}
