@@ -1,6 +1,7 @@
 //! The options of every command: endpoints, credentials, TLS, timeout and output format.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -61,6 +62,9 @@ pub(super) struct GlobalOptions {
     /// The rejections of credentials or TLS settings, collected from all clients of this command.
     #[arg(skip)]
     pub(super) rejections: Rejections,
+    /// The credentials, once they are read. A pipe cannot be read for a second client.
+    #[arg(skip)]
+    pub(super) loaded: Arc<OnceLock<Credentials>>,
 }
 
 /// The values of `--output`.
@@ -106,9 +110,12 @@ impl GlobalOptions {
         if self.credentials.as_deref() == Some(Path::new(NO_CREDENTIALS)) {
             return Ok(None);
         }
+        if let Some(loaded) = self.loaded.get() {
+            return Ok(Some(loaded.clone()));
+        }
         match Credentials::find(self.credentials.as_deref(), |name| std::env::var_os(name)) {
             Err(CredentialsError::NotFound) => Ok(None),
-            found => found.map(Some),
+            found => found.map(|found| Some(self.loaded.get_or_init(|| found).clone())),
         }
     }
 

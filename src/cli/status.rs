@@ -13,6 +13,7 @@ use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
+use crate::rpc::transport::rejection::Rejections;
 use crate::types::{MemberRole, NodeRole, NodeStatus};
 
 /// The refresh interval of `--watch`.
@@ -65,7 +66,7 @@ async fn show(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), Com
             each.iter().map(|(endpoint, status)| StatusJson::new(endpoint, status.as_ref().ok()));
         terminal.json(&rows.collect::<Vec<_>>())?;
     } else {
-        terminal.line(text(&each))?;
+        terminal.line(text(&each, &global.rejections))?;
     }
     terminal.flush()?;
     check_quorum(global, &each).await?;
@@ -161,14 +162,16 @@ pub(super) fn require_all_responded(each: EndpointStatuses) -> Result<(), Comman
 }
 
 /// Formats two tables, so that each fits 80 columns, and then a line for each unusual condition.
-fn text(each: &EndpointStatuses) -> String {
+fn text(each: &EndpointStatuses, rejections: &Rejections) -> String {
     let mut nodes = table(&["endpoint", "id", "name", "role", "version"]);
     let mut progress =
         table(&["id", "leader", "term", "log", "applied", "revision", "db size", "used"]);
     let mut notes = Vec::new();
     for (endpoint, status) in each {
         let Ok(status) = status else {
-            nodes.add_row([endpoint, "", "", "unreachable"]);
+            let role =
+                if rejections.at(endpoint).is_some() { "access denied" } else { "unreachable" };
+            nodes.add_row([endpoint, "", "", role]);
             continue;
         };
         let id = status.node_id.to_string();
@@ -237,10 +240,13 @@ mod tests {
             written_format: 1,
             log_size_bytes: 0,
         };
-        let text = text(&vec![
-            ("kv-1.prod.eu.example.com:4601".into(), Ok(status)),
-            ("kv-2.prod.eu.example.com:4601".into(), Err(Failure::NoEndpoint.into())),
-        ]);
+        let text = text(
+            &vec![
+                ("kv-1.prod.eu.example.com:4601".into(), Ok(status)),
+                ("kv-2.prod.eu.example.com:4601".into(), Err(Failure::NoEndpoint.into())),
+            ],
+            &Rejections::default(),
+        );
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
         for part in ["123456789012", "1023.00 MiB", "unreachable", "FULL", "untrusted", "deleting"]
         {

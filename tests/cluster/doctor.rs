@@ -4,7 +4,9 @@ use chainfire::types::JoinTarget;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::refused;
-use crate::cluster::harness::{Cluster, Link, chainfire, free_address};
+use crate::cluster::harness::{
+    Cluster, Link, chainfire, chainfire_with_input, free_address, root_credentials_file,
+};
 use crate::cluster::slow_links::behind_proxies;
 
 /// Waits until one run of `doctor` has all these findings, each as `level: found`.
@@ -117,4 +119,31 @@ async fn members_that_are_not_at_their_updated_addresses_are_reported() {
         (output.status.success() && !is_named).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_is_found_through_the_only_member_that_this_machine_reaches() {
+    let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.set_config(&format!("advertise_client = '{}'\n", free_address()));
+    }
+    cluster.start_all();
+    wait_for_findings(&cluster.nodes[0].client.to_string(), &["ok: 3 of 3 voters reachable"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn piped_credentials_work_and_bad_ones_are_named_as_the_cause() {
+    let cluster = Cluster::single_node();
+    let piped = std::fs::read(root_credentials_file()).expect("readable");
+    for (credentials, command, expected) in [
+        ("/dev/stdin", "doctor", "1 of 1 voters reachable"),
+        ("/missing.toml", "doctor", "check --credentials"),
+        ("none", "status", "access denied"),
+    ] {
+        let arguments =
+            ["--endpoints", &cluster.endpoints(), "--credentials", credentials, command];
+        let printed = chainfire_with_input(&arguments, &piped).stdout;
+        let printed = String::from_utf8_lossy(&printed);
+        assert!(printed.contains(expected), "{printed}");
+    }
 }

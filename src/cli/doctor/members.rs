@@ -23,12 +23,20 @@ fn has_leader(survey: &Survey) -> bool {
     survey.member_statuses().any(|(_, status)| status.leader_id.is_some() && serves(status))
 }
 
+fn is_reached_by_peers(survey: &Survey, member: &Member) -> bool {
+    survey.health.iter().flatten().any(|it| it.member.id == member.id && it.is_reachable)
+}
+
 fn quorum(survey: &Survey) -> Finding {
     let voters = || survey.members.iter().filter(|member| member.role == MemberRole::Voter);
     let is_led = has_leader(survey);
     let counts = |member: &&Member| {
-        let is_trusted = survey.status_of(member).is_some_and(|(_, it)| it.untrusted.is_empty());
-        is_trusted && !(is_led && survey.unreached.contains(&member.id))
+        let can_vote = match survey.status_of(member) {
+            Some((_, status)) => status.untrusted.is_empty(),
+            // This machine may reach only one member, for example through a forwarded port.
+            None => is_led && is_reached_by_peers(survey, member),
+        };
+        can_vote && !(is_led && survey.unreached.contains(&member.id))
     };
     let (reachable, all) = (voters().filter(counts).count(), voters().count());
     let needed = all / 2 + 1;
@@ -129,8 +137,7 @@ fn unresponsive(survey: &Survey, member: &Member) -> Finding {
                       --initial-cluster, --initial-cluster-token and snapshot";
         return Finding::failed("member", found, advice);
     }
-    let mut health = survey.health.iter().flatten();
-    let has_peers = health.any(|it| it.member.id == member.id && it.is_reachable);
+    let has_peers = is_reached_by_peers(survey, member);
     let (found, advice) = match at_client_address(survey, member) {
         None => (
             format!("{name} ({peer_addr}) has not published a client address"),

@@ -58,9 +58,13 @@ pub(super) async fn run(
             examine(&surveyed).into_iter().chain(import).chain(warnings).collect()
         }
         Err(error) => {
-            let advice = match error.is_rejection() {
+            let is_local = matches!(error, CommandError::Credentials(_) | CommandError::Tls(_));
+            let advice = match is_local || error.is_rejection() {
                 true => "check --credentials and the --tls-* options",
-                false => "check that the nodes are running and --endpoints is correct",
+                false => {
+                    "check that the nodes are running and --endpoints is correct. Under 'chainfire \
+                     etcd', give a peer address, and root-credentials.toml from the data directory"
+                }
             };
             vec![Finding::failed("cluster", error.line(), advice)]
         }

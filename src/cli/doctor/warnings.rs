@@ -93,8 +93,9 @@ fn of_archives(members: &[(&String, bool, Option<ArchiveStatus>)]) -> Vec<Findin
     let is_set = members.iter().any(|(.., archive)| archive.is_some());
     let findings =
         members.iter().filter(|_| is_set).filter_map(|(name, is_leader, archive)| match archive {
+            // A follower learns of uploads late, so only its failures are reported.
             Some(status) => Some(super::health::archive(name, status))
-                .filter(|it| *is_leader || it.level != super::Level::Ok),
+                .filter(|it| *is_leader || it.level == super::Level::Failed),
             None => Some(Finding::failed(
                 "archive",
                 format!("nothing is archived while {name} leads"),
