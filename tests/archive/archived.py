@@ -32,7 +32,9 @@ class ArchivedCluster(EtcdCluster):
 
     def begin(self, names, settings="", directory=None):
         """Return a client of the first member."""
-        self.url = f"file://{Path(directory).absolute()}" if directory else self.url
+        if directory:
+            Path(directory).mkdir()
+            self.url = Path(directory).absolute().as_uri()
         Path("node.toml").write_text(f'[backup]\narchive = "{self.url}"\n{settings}')
         for member in self.add(names):
             member.flags["chainfire_config"] = "node.toml"

@@ -147,3 +147,15 @@ async fn piped_credentials_work_and_bad_ones_are_named_as_the_cause() {
         assert!(printed.contains(expected), "{printed}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_directory_that_is_missing_is_reported_and_not_created() {
+    let mut cluster = Cluster::new(1);
+    let share = cluster.directory().join("share");
+    cluster.nodes[0].set_config(&format!("[backup]\narchive = 'file://{}'\n", share.display()));
+    cluster.start_all();
+    wait_for_findings(&cluster.endpoints(), &["failed: nothing is restorable yet"]).await;
+    assert!(!share.exists());
+    std::fs::create_dir(&share).expect("created");
+    wait_for_findings(&cluster.endpoints(), &["ok: the last restorable point"]).await;
+}

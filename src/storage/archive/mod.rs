@@ -79,6 +79,8 @@ pub struct Bucket {
     /// `s3://BUCKET` or `file://`.
     origin: String,
     prefix: Path,
+    /// The directory of a `file://` URL.
+    directory: Option<std::path::PathBuf>,
 }
 
 /// The objects of one store.
@@ -101,8 +103,9 @@ impl Bucket {
             Some(bucket) => Arc::new(s3::open(bucket).map_err(failed)?),
             None => Arc::new(LocalFileSystem::new().with_fsync(true)),
         };
+        let directory = (origin == "file://").then(|| prefix.into());
         let prefix = Path::parse(prefix).map_err(|error| failed(error.to_string()))?;
-        Ok(Self { objects, origin: origin.to_owned(), prefix })
+        Ok(Self { objects, origin: origin.to_owned(), prefix, directory })
     }
 
     pub fn archive(&self, store: StoreId, key: Option<ClusterKey>) -> Archive {
@@ -132,6 +135,17 @@ impl Bucket {
             found.push(Archive { bucket: self.clone(), store, key: key.cloned().map(Arc::new) });
         }
         Ok(found)
+    }
+
+    /// Fails if the URL names a directory that is missing. It is never created, because a share that
+    /// is not mounted would then be replaced by the local disk.
+    async fn check_directory(&self) -> Result<(), ArchiveError> {
+        let Some(directory) = self.directory.clone() else { return Ok(()) };
+        let url = format!("{}{}", self.origin, directory.display());
+        blocking(move || directory.metadata().map(drop)).await.map_err(|error| {
+            let reason = format!("{error}; mount its file system, or create the directory");
+            ArchiveError::Unavailable { url, reason }
+        })
     }
 
     fn url(&self, path: &Path) -> String {
@@ -188,6 +202,7 @@ impl Archive {
         name: Name,
         contents: impl Serialize + Send + 'static,
     ) -> Result<u64, ArchiveError> {
+        self.bucket.check_directory().await?;
         let (store, key, path) = (self.store, self.key.clone(), self.path(name));
         let bytes = blocking(move || object::encode(store, name, contents, key.as_deref())).await;
         let size = bytes.len() as u64;

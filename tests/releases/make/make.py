@@ -94,6 +94,7 @@ def upgraded(site: Site, *, finish: bool, kill: bool) -> None:
 
 def archived(site: Site) -> None:
     """Kill a node whose archive has a snapshot and all later writes."""
+    (site.root / "archive").mkdir()
     url = (site.root / "archive").as_uri()
     found(site, "a", f'[backup]\narchive = "{url}"')
     site.start("a")
