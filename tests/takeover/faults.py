@@ -10,7 +10,7 @@ import struct
 from tests.etcd.lib import wire
 from tests.harness.checks import expect, expect_equal
 from tests.harness.process import run
-from tests.harness.waiting import expect_throughout
+from tests.harness.waiting import expect_throughout, wait_for
 from tests.takeover.client import expect_same
 from tests.takeover.members import WAITING, client_of, copy, digests
 
@@ -71,6 +71,9 @@ def bad_directories(cluster):
         damage()
         expect_refused(cluster, member, saying)
         copy("intact", member.data)
+    run("mount", "--bind", "intact/member", member.data / "member")
+    expect_refused(cluster, member, "member is a mount point")
+    run("umount", member.data / "member")
     # A write that a power failure interrupted is no damage.
     overwrite(wal, end, frame[:700])
     cluster.replace(member).wait_logged()
@@ -131,6 +134,31 @@ def bad_data(cluster):
     run("umount", member.data)
     cluster.replace(member).wait_logged()
     expect_same(client.dump(), expected)
+
+
+def without_quorum(cluster):
+    """A waiting member is ready only while etcd can serve its clients, and the check foresees that."""
+    a, b, c = cluster.add("abc")
+    for member in cluster.members:
+        member.flags |= {"listen_metrics_urls": "http://127.0.0.1:2381", "advertise_client_urls": "http://0.0.0.0:2379"}
+    cluster.start()
+    cluster.check()
+    report = cluster.dry_run(a)
+    expect(report.returncode == 0 and "warning" not in report.stdout, report.stdout + report.stderr)
+    c.server.stop()
+    report = cluster.dry_run(a).stdout
+    expect(f"{c.address}:2380 is down" in report and "once you have replaced 1 " in report, report)
+    cluster.replace(a).wait_logged("etcd has no quorum")
+    expect_equal(a.host.get_local(2381, "/readyz")[0], 503, "readiness without a quorum")
+    expect("ready to serve" not in a.server.log.read_text(), "it has announced readiness")
+    c.start()
+    a.wait_logged()
+    expect_equal(a.host.get_local(2381, "/readyz")[0], 200, "readiness with a quorum")
+    cluster.check()
+    c.server.stop()
+    wait_for("the member to notice", lambda: a.host.get_local(2381, "/readyz")[0] == 503)
+    cluster.replace(b, stop=signal.SIGKILL).wait_logged()
+    cluster.check(a, b)
 
 
 def strangers(cluster):

@@ -38,8 +38,11 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     let (member, scratch, _entered) =
         (data_dir.join("member"), tempfile::tempdir()?, runtime.enter());
     let key = ClusterKey::generate_shared(&mut entropy::source());
-    let convert =
-        |data: &EtcdData<'_>| source::convert(config, data, scratch.path(), &key, &|_| true);
+    let mut members = Vec::new();
+    let mut convert = |data: &EtcdData<'_>| {
+        members.clone_from(&data.members);
+        source::convert(config, data, scratch.path(), &key, &|_| true)
+    };
     let mut started = clock::monotonic();
     let converted = if has_etcd_data(data_dir) && !MemberDirectory::is_in_use(&member) {
         terminal.line(format!("source      {}", member.display()))?;
@@ -78,6 +81,17 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         Err(ConvertError::Unfit(problems)) => problems,
         Err(error) => vec![error.to_string()],
     };
+    let warnings = runtime.block_on(super::quorum::warnings(&members, &config.name));
+    conclude(&warnings, &problems, terminal)
+}
+
+/// Prints the findings, and fails if there is a problem.
+fn conclude(
+    warnings: &[String],
+    problems: &[String],
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    warnings.iter().try_for_each(|warning| terminal.line(format!("warning     {warning}")))?;
     problems.iter().try_for_each(|problem| terminal.line(format!("problem     {problem}")))?;
     if problems.is_empty() {
         terminal.line("result      this member can be taken over; nothing was changed")?;

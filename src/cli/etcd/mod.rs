@@ -14,6 +14,7 @@ mod config;
 mod flags;
 mod log;
 mod members;
+mod quorum;
 mod sources;
 #[cfg(test)]
 mod tests;

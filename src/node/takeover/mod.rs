@@ -265,16 +265,17 @@ impl Member<'_> {
         cluster: u64,
         mut own: Elector,
     ) -> Result<Option<Invitation>, StartError> {
-        let (mut changes, mut is_proxy) = (self.status.subscribe(), false);
+        let (mut changes, mut is_proxy, mut was_ready) = (self.status.subscribe(), false, false);
         while own.step != ElectionStep::Won {
             self.status.send_modify(|status| status.own = Report::Electing(cluster, own.clone()));
-            let (others, invitation, peers, may_proxy) = {
+            let (others, invitation, peers, may_proxy, is_ready) = {
                 let status = changes.borrow_and_update();
                 (
                     status.electors(cluster),
                     status.invitation(cluster),
                     status.describe_peers(),
                     status.is_proxy(),
+                    status.is_ready(),
                 )
             };
             if invitation.is_some() {
@@ -292,9 +293,19 @@ impl Member<'_> {
                     "etcd's files are fenced; waiting until member {member:x} is elected and serves"
                 ));
             } else if let Some(peers) = peers {
-                self.report(format!("waiting for a majority of the voters{peers}"));
+                let advice = if is_ready {
+                    ""
+                } else {
+                    "; etcd has no quorum, so replace the next voter now"
+                };
+                self.report(format!("waiting for a majority of the voters{peers}{advice}"));
                 if may_proxy && !std::mem::replace(&mut is_proxy, true) {
                     self.start_proxy();
+                }
+                if is_ready && !std::mem::replace(&mut was_ready, true) {
+                    // Tools that replace the members one by one wait for one of these two signals.
+                    tracing::info!("ready to serve client requests");
+                    super::run::notify_systemd();
                 }
             }
             changes.changed().await.expect("this member holds the sender");
@@ -357,9 +368,6 @@ impl Member<'_> {
             );
         }
         tracing::info!("takeover: forwarding clients to etcd");
-        // Tools that replace the members one by one wait for one of these two signals.
-        tracing::info!("ready to serve client requests");
-        super::run::notify_systemd();
     }
 
     fn serve(&self, listener: Listener, service: Service) {

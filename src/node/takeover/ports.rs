@@ -100,11 +100,11 @@ impl Port {
         None
     }
 
-    /// A waiting member is ready, so that a rolling update continues with the next one.
+    /// A waiting member is ready while etcd serves its clients, so that a rolling update continues.
     async fn probe(&self, uri: Uri) -> Result<Response<String>, Infallible> {
         let (is_ready, step) = {
             let status = self.status.borrow();
-            (status.is_proxy(), format!("takeover: {}", status.text))
+            (status.is_ready(), format!("takeover: {}", status.text))
         };
         let (is_ok, body) = match uri.path().split('/').nth(1) {
             Some("livez") => (true, format!("ok\n{step}\n")),

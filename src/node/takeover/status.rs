@@ -28,6 +28,8 @@ pub(super) struct Status {
 }
 
 pub(super) struct Peer {
+    /// etcd's ID of the member, or 0 if it is known only from the flags.
+    id: u64,
     pub(super) is_plain: bool,
     client_urls: Vec<String>,
     /// `None` until the member has been polled.
@@ -59,6 +61,16 @@ impl Status {
         is_waiting(&self.own) && self.peers.values().any(|peer| peer.report == Some(Ok(None)))
     }
 
+    /// Returns whether this member waits, and those that still run etcd have a quorum to serve its
+    /// clients.
+    pub(super) fn is_ready(&self) -> bool {
+        let Report::Electing(_, own) = &self.own else { return false };
+        let runs_etcd =
+            |id: &&u64| self.peers.values().any(|it| it.id == **id && it.report == Some(Ok(None)));
+        self.is_proxy()
+            && own.voter_sets.iter().all(|set| 2 * set.iter().filter(runs_etcd).count() > set.len())
+    }
+
     /// Describes why the other members do not count yet. Returns `None` until each has been polled.
     pub(super) fn describe_peers(&self) -> Option<String> {
         let parts = self.peers.iter().map(|(address, peer)| {
@@ -80,12 +92,22 @@ impl Status {
         };
         let mut found = Vec::new();
         for (peer_addr, peer) in self.peers.iter().filter(|(_, it)| it.report == Some(Ok(None))) {
-            let urls =
-                peer.client_urls.iter().filter_map(|url| Some((address_of(url)?, !is_plain(url))));
+            let urls = peer
+                .client_urls
+                .iter()
+                .filter_map(|url| Some((on_host_of(peer_addr, address_of(url)?), !is_plain(url))));
             // Another machine's loopback address would lead back here.
             found.extend(urls.filter(|(address, _)| is_local(peer_addr) || !is_local(address)));
         }
         found
+    }
+}
+
+/// Replaces a wildcard host, which etcd lets a member advertise, with the host of its peer address.
+fn on_host_of(peer_addr: &str, address: String) -> String {
+    match (address.parse::<std::net::SocketAddr>(), peer_addr.rsplit_once(':')) {
+        (Ok(it), Some((host, _))) if it.ip().is_unspecified() => format!("{host}:{}", it.port()),
+        _ => address,
     }
 }
 
@@ -107,7 +129,10 @@ pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<
     let (members, mut peers) = (&etcd.membership.members, BTreeMap::new());
     for address in config.join.iter().filter(|_| !members.contains_key(&etcd.wal.member_id)) {
         let is_plain = config.etcd_mode.iter().any(|mode| mode.plain_peers.contains(address));
-        peers.insert(address.clone(), Peer { is_plain, client_urls: Vec::new(), report: None });
+        peers.insert(
+            address.clone(),
+            Peer { id: 0, is_plain, client_urls: Vec::new(), report: None },
+        );
     }
     for member in members
         .values()
@@ -115,8 +140,12 @@ pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<
         .filter(|it| it.id != etcd.wal.member_id)
     {
         let Some(url) = member.peer_urls().first() else { continue };
-        let peer =
-            Peer { is_plain: is_plain(url), client_urls: member.client_urls.clone(), report: None };
+        let peer = Peer {
+            id: member.id,
+            is_plain: is_plain(url),
+            client_urls: member.client_urls.clone(),
+            report: None,
+        };
         peers.extend(address_of(url).map(|address| (address, peer)));
     }
     peers

@@ -169,8 +169,17 @@ fn read_step(data_dir: &Path) -> Result<Option<ElectionStep>, StorageError> {
     }
 }
 
-/// Refuses etcd's directory if a name that the takeover needs is in use.
+/// Refuses etcd's directory if a name that the takeover needs is in use, or cannot be changed.
 pub fn check_names(data_dir: &Path) -> Result<(), StorageError> {
+    // A rename between two mounts fails for that reason even if its source does not exist. Unlike a
+    // comparison of devices, this finds bind mounts too.
+    let (member, absent) = (data_dir.join(ETCD_MEMBER), "no-such-file.tmp");
+    let renamed = fs::rename(member.join(absent), data_dir.join(absent));
+    if !member.is_symlink() && renamed.is_err_and(|it| it.kind() == io::ErrorKind::CrossesDevices) {
+        let reason =
+            "member is a mount point and cannot be renamed; mount the data directory instead";
+        return Err(StorageError::io("take over", data_dir, io::Error::other(reason)));
+    }
     let taken = REMOVED.into_iter().find(|name| *name != TAKEOVER && data_dir.join(name).exists());
     let Some(name) = taken.or(data_dir.join(ETCD_FENCED).is_dir().then_some(ETCD_FENCED)) else {
         return Ok(());
