@@ -158,6 +158,11 @@ impl StateStore {
         self.core.head().position.membership.get_node(&node).is_some()
     }
 
+    /// Returns whether the last applied membership has two voter sets.
+    pub fn has_joint_membership(&self) -> bool {
+        self.core.head().position.membership.membership().get_joint_config().len() > 1
+    }
+
     /// Subscribes to the peer addresses that the members have published.
     pub fn peer_addrs(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, String>>> {
         self.core.peer_addrs()

@@ -6,12 +6,12 @@
 //!   it happened.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::Instant as _;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use tokio::time::{Instant, timeout_at};
@@ -209,27 +209,17 @@ impl RaftMembers {
     /// Runs a membership change, with a crash point where the joint entry is committed and the
     /// final entry is not yet written.
     async fn with_joint_crash_point<T>(&self, change: impl Future<Output = T>) -> T {
-        let mut metrics = self.engine.raft().metrics();
-        let mut passed = false;
-        tokio::pin!(change);
-        loop {
-            if !passed && is_committed_joint(&metrics.borrow_and_update()) {
+        let (mut change, mut passed) = (pin!(change), false);
+        // openraft proposes the final entry when it is polled after the joint one was applied.
+        poll_fn(|context| {
+            if !passed && self.engine.state().has_joint_membership() {
                 passed = true;
                 crash_point("membership.joint");
             }
-            tokio::select! {
-                biased;
-                Ok(()) = metrics.changed(), if !passed => {}
-                outcome = &mut change => return outcome,
-            }
-        }
+            change.as_mut().poll(context)
+        })
+        .await
     }
-}
-
-fn is_committed_joint(metrics: &openraft::RaftMetrics<TypeConfig>) -> bool {
-    let membership = &metrics.membership_config;
-    let is_joint = membership.membership().get_joint_config().len() > 1;
-    is_joint && metrics.local_committed.as_ref() >= membership.log_id().as_ref()
 }
 
 fn change_error(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ChangeError {
