@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import signal
+import struct
 import time
 from pathlib import Path
 from unittest import mock
@@ -22,6 +23,7 @@ from tests.harness.process import run, spawn
 from tests.harness.threads import in_parallel
 from tests.harness.waiting import expect_throughout, wait_for
 from tests.takeover.client import Client, expect_same
+from tests.takeover.faults import overwrite
 from tests.takeover.members import client_of, copy
 
 
@@ -183,6 +185,40 @@ def bad_objects(cluster):
     # The cluster finds the gap, and closes it.
     cluster.start()
     cluster.expect_restorable()
+
+
+def times(cluster):
+    """A restore by time is exact after a restart during an outage, and refuses a time that a clock has passed twice."""
+    client = cluster.begin("a")
+    (member,) = cluster.members
+    run("cc", "-shared", "-fPIC", "-o", "clock.so", ROOT / "tests/torture/shim/clock.c", "-ldl")
+    (clock := Path("clock")).write_bytes(struct.pack("4qd", 0, 0, 0, 0, 1))
+    member.environment = [f"LD_PRELOAD={Path('clock.so').absolute()}", f"TORTURE_CLOCK={clock.absolute()}"]
+
+    def put(clock_ahead_s=0, pause_s=0.01):
+        """Return a time that has this write and no later one, and its revision."""
+        overwrite(clock, 24, struct.pack("q", clock_ahead_s * 10**9))
+        revision = client.call("Put", key=b"key")["header"]["revision"]
+        time.sleep(pause_s)
+        moment = f"--to-time={now()}"
+        time.sleep(0.01)
+        return moment, revision
+
+    cluster.proxy.fault = lambda: "away"
+    exact = [put() for _ in range(3)]
+    cluster.replace(member, stop=signal.SIGKILL).wait_logged()
+    cluster.proxy.fault = lambda: None
+    cluster.wait_archived()
+    client = client_of(member)
+    exact.append(put())
+    put(clock_ahead_s=600, pause_s=0.5)
+    ambiguous, _ = put(pause_s=1.5)
+    put()
+    cluster.wait_archived()
+    for moment, revision in exact:
+        printed = cluster.restore(KEY, moment)
+        expect(f"reached revision {revision} at" in printed, f"not revision {revision}: {printed}")
+    refused(cluster.restore, KEY, ambiguous, saying=f"clock jumped after revision {exact[-1][1]};")
 
 
 def undo(cluster):
