@@ -164,11 +164,12 @@ fn small_database() -> Vec<u8> {
     };
     let environment = Environment::open(directory.path(), &options).expect("a new database");
     let txn = environment.write().expect("a transaction");
-    let created = environment.heed().create_databases_and_commit(txn, |opener, txn| {
-        let first = opener.create_database(txn, Some("first"))?;
-        let second = opener.create_database(txn, Some("second"))?;
-        Ok(heed::CommitOrAbort::<_, ()>::Commit((first, second)))
-    });
+    let created: heed::Result<_> =
+        environment.heed().create_databases_and_commit(txn, |opener, txn| {
+            let first = opener.create_database(txn, Some("first"))?;
+            let second = opener.create_database(txn, Some("second"))?;
+            Ok(heed::CommitOrAbort::<_, ()>::Commit((first, second)))
+        });
     let (table, _empty): (heed::Database<'static, Str, Str>, heed::Database<'static, Str, Str>) =
         created.expect("two tables").unwrap_commit();
     let mut txn = environment.write().expect("a transaction");

@@ -17,7 +17,12 @@ from pathlib import Path
 
 from tests.harness.waiting import wait_for
 from tests.releases.make.contents import record, write_all, write_bulk, write_history
-from tests.releases.make.etcd_features import authenticated, imported, importing, takeover
+from tests.releases.make.etcd_features import (
+    authenticated,
+    imported,
+    importing,
+    takeover,
+)
 from tests.releases.make.nodes import Site, address
 
 RELEASES = Path(__file__).resolve().parents[1]
