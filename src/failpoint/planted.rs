@@ -45,7 +45,7 @@ pub(crate) enum Fault {
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::StaleReadIndex,
         Self::DroppedJournalTail,
         Self::TornWriteIsDamage,
