@@ -19,7 +19,7 @@ struct Planted {
     may_trigger: fn(&Plan) -> bool,
 }
 
-const ALL: [Planted; 10] = [
+const ALL: [Planted; 11] = [
     Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
     Planted {
         name: "lease-ends-early",
