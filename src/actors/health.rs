@@ -80,9 +80,9 @@ impl Health {
     /// Returns the store's log index and revision at a given time, if this member still has a
     /// record of it.
     #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
-    pub fn point_at(&self, time_ms: u64) -> Option<Point> {
+    pub fn point_at(&self, time_ms: u64, current_revision: u64) -> Option<Point> {
         #[cfg(feature = "archive")]
-        return self.archive.timeline.lock().at(time_ms);
+        return self.archive.recent.lock().at(time_ms, current_revision);
         #[cfg(not(feature = "archive"))]
         None
     }

@@ -1,5 +1,7 @@
 //! Diagnostic calls: node status, request rates and the audit log.
 
+use tokio::time::Instant;
+
 use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::session::Session;
 use crate::access::Action;
@@ -52,9 +54,15 @@ impl Session {
     }
 
     /// Returns the store's position at a given time, if this node has recorded it.
-    pub fn point_at(&self, time_ms: u64) -> Result<Option<Point>, RequestError> {
+    pub async fn point_at(
+        &self,
+        time_ms: u64,
+        deadline: Instant,
+    ) -> Result<Option<Point>, RequestError> {
         self.permit(None, Action::Status)?;
-        Ok(self.backend.health.point_at(time_ms))
+        self.backend.raft.read_barrier(deadline).await?;
+        let revision = self.backend.raft.applied().borrow().revision;
+        Ok(self.backend.health.point_at(time_ms, revision))
     }
 
     /// Returns the conditions of the store.

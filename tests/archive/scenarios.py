@@ -221,6 +221,23 @@ def times(cluster):
     refused(cluster.restore, KEY, ambiguous, saying=f"clock jumped after revision {exact[-1][1]};")
 
 
+def undo_after_lag(cluster):
+    """A rollback by time keeps the writes that its member had not applied at that time."""
+    client = cluster.begin("abc")
+    behind, other, _ = cluster.members
+    behind.server.send_signal(signal.SIGSTOP)
+    for number in range(5):
+        wait_for("a write", lambda key=b"k/%d" % number: client_of(other).call("Put", key=key))
+    # Clocks may differ by 1 s.
+    time.sleep(1.5)
+    moment, expected = now(), pairs_of(client_of(other))
+    behind.server.send_signal(signal.SIGCONT)
+    wait_for("a write", lambda: client.call("Put", key=b"k/mistake"))
+    cluster.wait_archived()
+    cluster.command("rollback", "k/", "--prefix", f"--to-time={moment}", "--yes", KEY)
+    expect_equal(pairs_of(client), expected, "the pairs after the rollback")
+
+
 def undo(cluster):
     client = cluster.begin("a")
     client.fill(2500, 100)

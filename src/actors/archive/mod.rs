@@ -9,6 +9,7 @@
 //! the archive gets a gap, and continues with a new snapshot.
 
 mod log;
+mod recent;
 mod record;
 mod snapshots;
 
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use tokio::time::sleep;
 
+use self::recent::RecentPoints;
 pub(super) use self::record::{Progress, Timeline};
 use super::NodeHandles;
 use super::child::ChildActor;
@@ -28,6 +30,7 @@ use crate::auth::ClusterKey;
 use crate::clock::wall;
 use crate::config::{ArchiveConfig, ArchiveUrl};
 use crate::runtime::blocking;
+use crate::storage::archive::times::{has_commands, time_of};
 use crate::storage::archive::{Archive, Bucket, TimelineMark};
 use crate::telemetry::NodeMetrics;
 use crate::types::archive::{ArchiveStatus, Point};
@@ -66,6 +69,7 @@ pub struct Archiver {
 pub(super) struct ArchiveRecord {
     progress: Mutex<Progress>,
     pub(super) timeline: Mutex<Timeline>,
+    pub(super) recent: Mutex<RecentPoints>,
 }
 
 /// The state of the archive actor.
@@ -121,13 +125,31 @@ impl ArchiveRecord {
 
 impl Archiver {
     /// Records when entries are applied. It runs even without an archive, because `rollback
-    /// --to-time` needs the timeline.
+    /// --to-time` needs the recent points.
     async fn keep_timeline(self: Arc<Self>) {
         let mut applied = self.handles.raft.applied();
         applied.mark_changed();
         while applied.changed().await.is_ok() {
             self.mark();
+            self.record_recent_point().await;
             sleep(MARK_INTERVAL).await;
+        }
+    }
+
+    /// Adds the last mark to the recent points, if a command or a snapshot led to it.
+    async fn record_recent_point(&self) {
+        let Some(point) = self.record().timeline.lock().last() else { return };
+        let recent = &self.record().recent;
+        let previous = recent.lock().last_index();
+        let Some(previous) = previous else { return recent.lock().push(point, None) };
+        for index in previous + 1..=point.index {
+            let proposed_ms = match self.raft.read_log(index..index + 1).await.first() {
+                Some(entry) if !has_commands(&entry) => continue,
+                // Commands have no time until the upgrade to format 5 is finished.
+                Some(entry) => Some(time_of(entry).unwrap_or(point.time_ms)),
+                None => None,
+            };
+            return recent.lock().push(point, proposed_ms);
         }
     }
 

@@ -20,8 +20,6 @@ const RANGES_MAX: usize = 100;
 #[derive(Default)]
 pub(in crate::actors) struct Timeline {
     marks: Vec<TimelineMark>,
-    /// The offset in `marks` at which the thinned-out part ends. No later mark has been dropped.
-    thinned: usize,
 }
 
 /// How much of the store has been archived.
@@ -52,7 +50,6 @@ impl Timeline {
                     .next()
                     .is_some_and(|position| position % 2 == 0 || position >= MARKS_MAX / 2)
             });
-            self.thinned = MARKS_MAX / 4;
         }
         if self.last().is_none_or(|last| last.index < mark.point.index) {
             self.marks.push(mark);
@@ -67,15 +64,6 @@ impl Timeline {
         let later =
             &self.marks[self.marks.partition_point(|it| it.point.index < *entries.start())..];
         later.iter().take_while(|it| entries.contains(&it.point.index)).copied().collect()
-    }
-
-    /// Returns the last point at or before a time, unless the marks of that time were thinned out.
-    pub(in crate::actors) fn at(&self, time_ms: u64) -> Option<Point> {
-        self.marks[self.thinned..]
-            .iter()
-            .map(|mark| mark.point)
-            .take_while(|it| it.time_ms <= time_ms)
-            .last()
     }
 }
 
@@ -124,7 +112,7 @@ mod tests {
     use crate::types::StateHash;
 
     #[test]
-    fn the_timeline_is_bounded_and_resolves_only_unthinned_times() {
+    fn the_timeline_is_bounded_and_keeps_every_recent_mark() {
         let (mut timeline, marks) = (Timeline::default(), 864_000);
         for index in 1..=marks {
             timeline.push(TimelineMark {
@@ -133,10 +121,7 @@ mod tests {
             });
         }
         assert!(timeline.marks.len() <= MARKS_MAX);
-        for index in (1..marks).step_by(997) {
-            let found = timeline.at(100 * index + 50).map(|it| it.index);
-            assert!(found == Some(index) || found.is_none() && marks - index > 16_200, "{index}");
-        }
+        assert_eq!(timeline.within(marks - 16_199..=marks).len(), 16_200);
         let progress = Progress { url: "s3://b".to_owned(), ..Progress::default() };
         assert_eq!(progress.status(&timeline, 100 * marks).unwrap().lag_seconds, 86_399);
     }

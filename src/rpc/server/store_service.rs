@@ -93,7 +93,9 @@ impl Service for StoreService {
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Console {} => Response::Console(session.console()),
             Request::TrustsNetwork {} => Response::TrustsNetwork(session.trusts_network()),
-            Request::PointAt { time_ms } => Response::PointAt(session.point_at(time_ms)),
+            Request::PointAt { time_ms } => {
+                Response::PointAt(Box::pin(session.point_at(time_ms, deadline)).await)
+            }
             Request::Conditions {} => Response::Conditions(session.conditions()),
             Request::SetReadOnly { request_id: id, is_read_only: is_on } => {
                 Response::SetReadOnly(Box::pin(session.set_read_only(id, is_on, deadline)).await)

@@ -20,7 +20,7 @@ mod object;
 mod restore;
 #[cfg_attr(simulation, path = "simulated_s3.rs")]
 pub mod s3;
-mod times;
+pub(crate) mod times;
 
 use std::sync::Arc;
 

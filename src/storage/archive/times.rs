@@ -8,10 +8,10 @@ use crate::types::entry_commands::commands_of;
 use crate::types::{LogEntry, LogEntryPayload};
 
 /// The clocks of two leaders may differ by this much.
-const SKEW_MAX_MS: u64 = 1_000;
+pub const SKEW_MAX_MS: u64 = 1_000;
 
 /// Returns when an entry was proposed. Only commands of format 5 and later have a time.
-pub(super) fn time_of(entry: &LogEntry) -> Option<u64> {
+pub fn time_of(entry: &LogEntry) -> Option<u64> {
     let LogEntryPayload::Commands(commands) = &entry.payload else { return None };
     wall_time_ms(commands_of(commands).next()?.ok()?)
 }
@@ -22,11 +22,11 @@ pub(super) fn last_before(entries: &[LogEntry], time_ms: u64) -> Option<(u64, u6
     entries.iter().filter(has_commands).map_while(timed).last()
 }
 
-pub(super) fn has_commands(entry: &&LogEntry) -> bool {
+pub fn has_commands(entry: &&LogEntry) -> bool {
     matches!(entry.payload, LogEntryPayload::Commands(_))
 }
 
 /// Returns whether a clock that had passed `time_ms` went back before it, given its later readings.
-pub(super) fn went_back(mut later: impl Iterator<Item = u64>, time_ms: u64) -> bool {
+pub fn went_back(mut later: impl Iterator<Item = u64>, time_ms: u64) -> bool {
     later.any(|it| it.saturating_add(SKEW_MAX_MS) < time_ms)
 }
