@@ -95,7 +95,7 @@ impl Status {
             let urls = peer
                 .client_urls
                 .iter()
-                .filter_map(|url| Some((on_host_of(peer_addr, address_of(url)?), !is_plain(url))));
+                .filter_map(|url| Some((client_address(url, peer_addr)?, !is_plain(url))));
             // Another machine's loopback address would lead back here.
             found.extend(urls.filter(|(address, _)| is_local(peer_addr) || !is_local(address)));
         }
@@ -103,12 +103,14 @@ impl Status {
     }
 }
 
-/// Replaces a wildcard host, which etcd lets a member advertise, with the host of its peer address.
-fn on_host_of(peer_addr: &str, address: String) -> String {
-    match (address.parse::<std::net::SocketAddr>(), peer_addr.rsplit_once(':')) {
-        (Ok(it), Some((host, _))) if it.ip().is_unspecified() => format!("{host}:{}", it.port()),
-        _ => address,
+/// Returns the address of a member's client URL. A wildcard host, which etcd lets a member
+/// advertise, stands for the host of its peer address.
+fn client_address(url: &str, peer_addr: &str) -> Option<String> {
+    let address = address_of(url)?;
+    if !["://:", "://0.0.0.0:", "://[::]:"].iter().any(|wildcard| url.contains(wildcard)) {
+        return Some(address);
     }
+    Some(format!("{}:{}", peer_addr.rsplit_once(':')?.0, address.rsplit_once(':')?.1))
 }
 
 fn cluster_of(report: &Report) -> Option<u64> {
