@@ -17,8 +17,8 @@ use crate::cluster::harness::{Cluster, FailpointHolds, Link, Load, Node, Proxy, 
 use crate::cluster::join::{join_of, put_all};
 
 /// The phases in order, each with a failpoint that lies in it. The first three *seed* the node,
-/// that is, give it a snapshot before it becomes a member. The last is the joint consensus through
-/// which it becomes a voter.
+/// that is, give it a snapshot before it becomes a member. In the last, it is a voter, but the
+/// join is not yet recorded as complete.
 const PHASES: [(&str, &str); 7] = [
     ("exporting", "snapshot.in_export"),
     ("transferring", "snapshot.piece"),
@@ -26,7 +26,7 @@ const PHASES: [(&str, &str); 7] = [
     ("adding", "join.before_add"),
     ("catching up", "join.caught_up"),
     ("promoting", "join.before_promote"),
-    ("in a joint membership", "membership.joint"),
+    ("promoted", "membership.voters_changed"),
 ];
 
 /// A fault to inject. The target is the joining node, and the source sends its snapshot.

@@ -257,7 +257,7 @@ async fn a_member_with_a_new_address_is_reached_again_and_leadership_moves_on_re
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
+async fn a_demotion_survives_the_death_of_its_leader_before_the_response() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());
     for node in &mut cluster.nodes {
@@ -269,12 +269,12 @@ async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
     cluster.wait_converged().await;
     let follower = (cluster.leader().await + 1) % 3;
     let demoted = cluster.nodes[follower].name.clone();
-    holds.hold("membership.joint");
+    holds.hold("membership.voters_changed");
     let request = tokio::spawn(client.cluster().demote(&demoted).into_future());
-    let victim = cluster.index_of(holds.wait_reached("membership.joint").await);
+    let victim = cluster.index_of(holds.wait_reached("membership.voters_changed").await);
     request.abort();
     cluster.nodes[victim].kill();
-    holds.release("membership.joint");
+    holds.release("membership.voters_changed");
     cluster.nodes[victim].start();
     cluster.nodes[victim].wait_ready();
     eventually("the change is complete", async || {
@@ -284,9 +284,6 @@ async fn a_change_that_a_dead_leader_left_unfinished_is_completed() {
     })
     .await;
     client.put("key", "again").await.expect("the cluster serves");
-    let completed =
-        cluster.nodes.iter().any(|node| node.log().contains("unfinished membership change"));
-    assert!(completed, "a later leader completed it");
 }
 
 #[cfg(debug_assertions)]
@@ -314,6 +311,9 @@ async fn a_replacement_whose_leader_died_is_completed_with_the_same_number_of_vo
     // The client retries at the next leader, which has completed the change by then.
     assert_eq!(request.await.expect("no panic").expect("replaced"), 4);
     assert_eq!(cluster.nodes[old].wait_exit().code(), Some(13));
+    let completed =
+        cluster.nodes.iter().any(|node| node.log().contains("unfinished membership change"));
+    assert!(completed, "a later leader completed it");
     cluster.nodes[leader].start();
     cluster.nodes[leader].wait_ready();
     let expected: Vec<u64> = (1..=4).filter(|voter| *voter != id).collect();

@@ -113,7 +113,8 @@ impl MembershipView {
 pub(in crate::actors) enum MembershipChange {
     /// Adds a node that already has a snapshot as a learner.
     AddLearner(NodeId, PeerAddress),
-    /// Promotes and demotes members in one joint consensus change. A voter that is
+    /// Promotes and demotes members in one change. openraft writes a single entry if the old and
+    /// the new quorums always intersect, and uses joint consensus otherwise. A voter that is
     /// [replaced](MembershipView::replaced_by) leaves the membership in the same change.
     SetVoters(BTreeSet<NodeId>),
     /// Removes a learner.
@@ -180,6 +181,7 @@ impl RaftMembers {
         if !decided_on.permits(&change) {
             return Err(ChangeError::Busy("a joint configuration is not complete".to_owned()));
         }
+        let sets_voters = matches!(change, MembershipChange::SetVoters(_));
         let mut retain = true;
         let change = match change {
             MembershipChange::AddLearner(node, address) => {
@@ -201,7 +203,12 @@ impl RaftMembers {
         let changed = self.engine.raft().change_membership_if(change, retain, [guard]);
         match timeout_at(deadline, self.with_joint_crash_point(changed)).await {
             Err(_) => Err(ChangeError::Unknown("it was not committed in time".to_owned())),
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(_)) => {
+                if sets_voters {
+                    crash_point("membership.voters_changed");
+                }
+                Ok(())
+            }
             Ok(Err(error)) => Err(change_error(&error)),
         }
     }
