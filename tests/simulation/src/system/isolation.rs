@@ -14,8 +14,11 @@ use std::{mem, ptr};
 
 /// A directory that every Linux system has. A run mounts its own over it.
 pub const ROOT: &str = "/mnt";
-/// Real seconds after which a run counts as hung, and SIGALRM ends it.
-const SECONDS_MAX: u32 = 300;
+/// Processor seconds after which a run counts as spinning, and SIGXCPU ends it.
+const PROCESSOR_SECONDS_MAX: libc::rlim_t = 300;
+/// Real seconds after which a run counts as blocked, and SIGALRM ends it. On a busy machine, a run
+/// gets only a small share of its processor.
+const SECONDS_MAX: u32 = 1_200;
 
 fn checked(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
@@ -46,6 +49,11 @@ pub fn confine(command: &mut Command, processor: usize) {
             let mut set: libc::cpu_set_t = mem::zeroed();
             libc::CPU_SET(processor, &mut set);
             checked(libc::sched_setaffinity(0, size_of_val(&set), &raw const set))?;
+            let limit = libc::rlimit {
+                rlim_cur: PROCESSOR_SECONDS_MAX,
+                rlim_max: PROCESSOR_SECONDS_MAX + 1,
+            };
+            checked(libc::setrlimit(libc::RLIMIT_CPU, &raw const limit))?;
             libc::alarm(SECONDS_MAX);
             checked(libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong))?;
             checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))
