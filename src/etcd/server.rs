@@ -38,7 +38,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Advice for a failed TLS handshake. A client whose certificate is unusable often sends none.
 const REISSUE: &str = "; if it has a certificate, reissue that as X.509 version 3 (with openssl x509 -req, \
-    add an -extfile with extendedKeyUsage=clientAuth) and with an RSA, P-256, P-384 or Ed25519 key";
+    add an -extfile with extendedKeyUsage=clientAuth) and with an RSA, ECDSA or Ed25519 key";
 
 /// A running listener for etcd's clients. Dropping it cuts off all requests.
 pub struct EtcdServer {

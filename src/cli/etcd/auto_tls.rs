@@ -28,9 +28,12 @@ pub(super) struct SelfSigned {
 impl SelfSigned {
     pub(super) fn new(data_dir: &Path, side: &str, urls: &[ListenUrl], years: u64) -> Self {
         let hosts = urls.iter().map(|url| url.address.ip().to_string()).chain(["localhost".into()]);
-        // etcd generates P-521 keys, which rustls cannot use.
-        let fixtures = if comes_from_etcd(data_dir) { "fixtures/chainfire" } else { "fixtures" };
-        Self { directory: data_dir.join(fixtures).join(side), hosts: hosts.collect(), years }
+        let [etcds, ours] =
+            ["fixtures", "fixtures/chainfire"].map(|it| data_dir.join(it).join(side));
+        // Clients may have pinned etcd's certificate, or the one that release 0.4 put in its place.
+        // Peers pin none, and those of release 0.4 cannot verify etcd's P-521 keys.
+        let is_replaced = comes_from_etcd(data_dir) && (side == "peer" || ours.exists());
+        Self { directory: if is_replaced { ours } else { etcds }, hosts: hosts.collect(), years }
     }
 
     /// Returns the paths of the certificate and its private key.

@@ -17,6 +17,8 @@ mod files;
 pub mod fuzzing;
 #[cfg(feature = "server")]
 mod names;
+#[cfg(feature = "etcd")]
+mod p521;
 #[cfg(feature = "server")]
 mod server;
 #[cfg(feature = "server")]
@@ -55,9 +57,9 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 /// offers only suites with ECDHE and AEAD.
 const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
 
-/// The algorithms that ring implements, for error messages.
-const ALGORITHMS: &str = "keys must be RSA of 2,048 bits or more, P-256, P-384 or Ed25519 (not P-521), \
-    and signatures must not use SHA-1";
+/// The algorithms that are supported, for error messages.
+const ALGORITHMS: &str = "keys must be RSA of 2,048 bits or more, Ed25519, P-256, P-384 or (with \
+    the feature etcd) P-521, and signatures must not use SHA-1";
 
 /// Builds one configuration for each set of [`VERSIONS`].
 fn for_versions<T>(
@@ -66,8 +68,11 @@ fn for_versions<T>(
     Ok([Arc::new(build(VERSIONS[0])?), Arc::new(build(VERSIONS[1])?)])
 }
 
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    let provider = rustls::crypto::ring::default_provider();
+    #[cfg(feature = "etcd")]
+    let provider = p521::add_to(provider);
+    Arc::new(provider)
 }
 
 /// Returns the name for which the certificate at `address` (`HOST:PORT`) must be valid.
