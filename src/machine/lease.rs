@@ -116,13 +116,8 @@ pub(super) fn revoke<V: StateView>(
     }
     if rules.format < COMMAND_FORMAT_5 {
         check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
-    } else if let Some(grants) = limited_grants(view, command, rules) {
-        // The work depends on the user's permissions, and not on the number of keys.
-        let has_key =
-            |gap: KeyRange| view.leased_keys(id, &gap.key, 1).iter().any(|key| gap.contains(key));
-        if grants.unwritable().into_iter().any(has_key) {
-            return Err(may_not_delete(command, id).into());
-        }
+    } else {
+        check_may_write_leases(view, command, &[id], u64::MAX, rules)?;
     }
     remove_with_keys(view, id, limits)
 }
@@ -130,8 +125,8 @@ pub(super) fn revoke<V: StateView>(
 /// Refuses to attach keys to another user's lease, unless the writer may write every key of that
 /// lease. Otherwise the lease's owner might no longer be able to revoke it.
 ///
-/// Every such write checks these keys. All foreign leases in one command may therefore hold only as
-/// many keys together as one command deletes at once.
+/// Before command format 5, every such write visits these keys. All foreign leases in one command
+/// may then hold only as many keys together as one command deletes at once.
 pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -149,11 +144,34 @@ pub(super) fn check_attaches<V: StateView>(
     let is_foreign = |id: &LeaseId| {
         *id != 0 && view.lease(*id).is_some_and(|lease| lease.owner != command.principal)
     };
+    leases.retain(is_foreign);
+    if rules.format >= COMMAND_FORMAT_5 && !leases.is_empty() {
+        return check_may_write_leases(view, command, &leases, limits.keys_visited_max, rules);
+    }
     let mut left = limits.delete_keys_at_once_max;
-    for id in leases.into_iter().filter(is_foreign) {
+    for id in leases {
         left -= check_may_write_keys(view, command, id, left, rules)?;
     }
     Ok(())
+}
+
+/// Checks that the command's user may write every key of these leases, in at most `max` lookups.
+/// The work depends on the user's permissions, and not on the number of keys.
+fn check_may_write_leases<V: StateView>(
+    view: &V,
+    command: &LogCommand,
+    leases: &[LeaseId],
+    max: u64,
+    rules: RequestRules,
+) -> Result<(), OperationError> {
+    let gaps = limited_grants(view, command, rules).map(|it| it.unwritable()).unwrap_or_default();
+    if leases.len().saturating_mul(gaps.len()) as u64 > max {
+        return Err(OperationError::TooManyKeysVisited { max });
+    }
+    let has_key =
+        |id, gap: &KeyRange| view.leased_keys(id, &gap.key, 1).iter().any(|key| gap.contains(key));
+    let refused = leases.iter().find(|id| gaps.iter().any(|gap| has_key(**id, gap)));
+    refused.map_or(Ok(()), |id| Err(may_not_delete(command, *id)))
 }
 
 /// Collects the lease IDs of a transaction's puts, in both branches.
