@@ -15,6 +15,7 @@ use crate::budget::Budget;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
+use crate::types::conditions::Directories;
 
 /// Everything that all sessions of a node share.
 pub struct Backend {
@@ -32,6 +33,7 @@ pub struct Backend {
     pub(super) trusts_network: bool,
     /// Whether the node runs as `chainfire etcd`.
     pub(super) follows_etcd: bool,
+    pub(super) directories: Option<Directories>,
     /// Owns the tasks that requests spawn.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
@@ -51,9 +53,11 @@ impl Backend {
         metrics: NodeMetrics,
         stale_max: Option<Duration>,
         console: Option<String>,
-        etcd_mode: Option<&crate::config::EtcdMode>,
+        config: &crate::config::NodeConfig,
     ) -> Arc<Self> {
+        let etcd_mode = config.etcd_mode.as_deref();
         let NodeHandles { raft, snapshot, auth, membership, leases, watches, .. } = handles.clone();
+        let absolute = |path| Some(std::path::absolute(path).ok()?.to_str()?.to_owned());
         Arc::new(Self {
             raft,
             snapshots: snapshot,
@@ -67,6 +71,10 @@ impl Backend {
             console,
             trusts_network: etcd_mode.is_some_and(|mode| mode.trusts_network),
             follows_etcd: etcd_mode.is_some(),
+            directories: etcd_mode.and_then(|mode| {
+                let wal = mode.wal_dir.as_ref().and_then(absolute);
+                Some(Directories { data: absolute(&config.data_dir)?, wal })
+            }),
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Budget::new(LONG_READ_BYTES_MAX),

@@ -73,6 +73,7 @@ impl Session {
             is_read_only: registry.etcd.is_read_only,
             archive: self.backend.health.archive(),
             space_limits: self.backend.raft.space_limits(),
+            directories: self.backend.directories.clone(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),
         })
     }

@@ -22,11 +22,24 @@ pub struct Conditions {
     /// The space limits of this member and of the voters.
     #[serde(deserialize_with = "empty_if_absent")]
     pub space_limits: Vec<SpaceLimit>,
+    /// Set under `chainfire etcd`, for the commands that go back to etcd.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub directories: Option<Directories>,
+}
+
+/// The absolute paths of a member's `--data-dir` and `--wal-dir`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Directories {
+    pub data: String,
+    pub wal: Option<String>,
 }
 
 /// The response of release 0.4 ends before this field.
-fn empty_if_absent<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SpaceLimit>, D::Error> {
-    Ok(Vec::deserialize(from).unwrap_or_default())
+fn empty_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(from).unwrap_or_default())
 }
 
 #[cfg(test)]

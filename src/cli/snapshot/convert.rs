@@ -9,6 +9,7 @@ use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::input::KeyArgument;
+use super::way_back::WayBack;
 use crate::auth::SecretKey;
 use crate::bounded::Bounded;
 use crate::cli::failure::CommandError;
@@ -74,6 +75,7 @@ fn read_password(path: &Path) -> Result<SecretKey, CommandError> {
 pub(super) fn write(
     global: &GlobalOptions,
     snapshot: &SnapshotFile,
+    way_back: Option<WayBack>,
     options: &AccessOptions,
     output: &Output,
     terminal: &mut Terminal,
@@ -100,11 +102,20 @@ pub(super) fn write(
         let _ = fs::remove_file(&partial);
     })?;
     warnings(database.report()).iter().for_each(|warning| terminal.warn(warning));
+    // With the token of an earlier cluster, the restored members would get its IDs, and follow any
+    // etcd that is left of it.
+    let token = format!("restored-{:08x}", crate::entropy::draw::<u32>());
     if output.is_stream() {
-        Ok(())
-    } else {
-        print_summary(global, database.report(), output.path(), terminal)
+        let commands = way_back.map(|it| it.commands("for-etcd.db", &token));
+        return Ok(io::stderr().write_all(commands.unwrap_or_default().as_bytes())?);
     }
+    let path = output.path().display().to_string();
+    let commands = way_back.map(|it| it.commands(&path, &token));
+    print_summary(
+        global,
+        &ConvertedJson { path, token, commands, report: database.report() },
+        terminal,
+    )
 }
 
 fn write_staged(database: &mut Database, path: &Path) -> Result<(), DatabaseError> {
@@ -161,19 +172,21 @@ fn warnings(report: &Report) -> Vec<String> {
 #[derive(Serialize)]
 struct ConvertedJson<'a> {
     path: String,
+    /// The new `--initial-cluster-token`.
+    token: String,
+    commands: Option<String>,
     #[serde(flatten)]
     report: &'a Report,
 }
 
 fn print_summary(
     global: &GlobalOptions,
-    report: &Report,
-    path: &Path,
+    summary: &ConvertedJson<'_>,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let path = path.display().to_string();
+    let ConvertedJson { path, token, commands, report } = summary;
     if global.json() {
-        terminal.json(&ConvertedJson { path, report })?;
+        terminal.json(summary)?;
         return Ok(terminal.flush()?);
     }
     let AccessReport { users, roles, administrator, administrator_access_key, .. } = &report.access;
@@ -191,10 +204,12 @@ fn print_summary(
     terminal.line(format!("roles       {roles}"))?;
     terminal.line(format!("auth        {auth}"))?;
     terminal.line(format!("bytes       {}", report.size_bytes))?;
-    // With the token of an earlier cluster, the restored members would get its IDs, and follow any
-    // etcd that is left of it.
-    let token = format!("--initial-cluster-token restored-{:08x}", crate::entropy::draw::<u32>());
-    terminal
-        .line(format!("restore it with: etcdutl snapshot restore {} {token}", quoted(&path)))?;
+    terminal.line(match commands {
+        Some(commands) => format!("\n{}", commands.trim_end()),
+        None => format!(
+            "restore it with: etcdutl snapshot restore {} --initial-cluster-token {token}",
+            quoted(path)
+        ),
+    })?;
     Ok(terminal.flush()?)
 }

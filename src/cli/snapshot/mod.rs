@@ -14,6 +14,8 @@ mod restore;
 mod save;
 mod stream;
 mod unseal;
+#[cfg(feature = "etcd")]
+mod way_back;
 
 use std::env::temp_dir;
 use std::path::PathBuf;
@@ -142,7 +144,8 @@ pub(super) async fn run(
             let key = options.cluster_key.as_ref();
             let snapshot =
                 input::open_at(&snapshot, &point, key, &output.directory(), terminal).await?;
-            convert::write(global, &snapshot, &options, &output, terminal)
+            let way_back = way_back::WayBack::of(&snapshot)?;
+            convert::write(global, &snapshot, way_back, &options, &output, terminal)
         }
         #[cfg(feature = "archive")]
         SnapshotCommand::List { url } => archive::list(global, &url, terminal).await,
@@ -208,7 +211,11 @@ async fn save(
         // The file stays open after it is unlinked, so a failed conversion leaves nothing behind.
         save::remove(file.path())?;
         options.cluster_key.iter().try_for_each(|key| input::check_key(&file, key, terminal))?;
-        return convert::write(global, &file, &options, &output, terminal);
+        let mut way_back = way_back::WayBack::of(&file)?;
+        if let (Some(way_back), None) = (&mut way_back, &arguments.from_data_dir) {
+            way_back.ask_members(global).await;
+        }
+        return convert::write(global, &file, way_back, &options, &output, terminal);
     }
     save::publish(global, &output, &file, terminal)
 }

@@ -198,7 +198,7 @@ impl Running {
             self.prepared.metrics.clone(),
             stale_max,
             self.prepared.config.console_origin(self.prepared.addresses.http),
-            self.prepared.config.etcd_mode.as_deref(),
+            &self.prepared.config,
         )
     }
 

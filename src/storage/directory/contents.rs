@@ -24,7 +24,7 @@ use crate::storage::{StorageError, durable_file};
 pub(super) const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything that a node creates in its directory. `FORMAT` is removed first, so that a partly
 /// removed directory is not a data directory.
-pub(super) const REMOVED: [&str; 22] = [
+pub(crate) const REMOVED: [&str; 22] = [
     FORMAT,
     IDENTITY,
     CLAIM,

@@ -24,6 +24,8 @@ pub mod restored;
 pub mod takeover;
 
 pub use claim::StartedClaim;
+#[cfg(all(feature = "cli", feature = "etcd"))]
+pub(crate) use contents::REMOVED;
 pub(super) use contents::remove_contents;
 pub use contents::{
     check_empty, check_no_foreign_files, check_usable, create_directories, holds_data,
