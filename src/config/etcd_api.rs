@@ -59,6 +59,8 @@ impl Default for EtcdApiConfig {
 pub struct EtcdMode {
     /// Listeners for etcd's clients, in place of `listen_etcd`.
     pub clients: Vec<ListenUrl>,
+    /// The ports among them that come from `--listen-client-http-urls`.
+    pub http_ports: Vec<u16>,
     /// Listeners for peers. The first is `listen_peer`.
     pub peers: Vec<ListenUrl>,
     /// Listeners for metrics and probes, in place of `listen_metrics`.

@@ -78,7 +78,10 @@ pub(super) async fn force_new_cluster(
     if log.lost().is_some() {
         return Err(StartError::LostEntries { path: directory.path().display().to_string() });
     }
-    tracing::warn!("--force-new-cluster removes all other members; omit it at the next start");
+    tracing::warn!(
+        "--force-new-cluster removes all other members, so writes that this member lacks are lost; \
+         omit it at the next start"
+    );
     let Identity { node_id, name, .. } = directory.identity().clone();
     let forced =
         Box::pin(sole_member::force(log, state, node_id, PeerAddress { name, peer_addr })).await;

@@ -18,8 +18,8 @@ wire.M |= {"Record": ["type:1:u", "crc:2:u", "data:3:b"], "Entry": ["term:2:u", 
 
 
 def expect_refused(cluster, member, saying, **changes):
-    before, report = digests(member.data), cluster.dry_run(member, **changes)
-    expect(report.returncode == 1 and saying in report.stdout + report.stderr, report.stdout + report.stderr)
+    before = digests(member.data)
+    cluster.expect_problem(member, saying, **changes)
     cluster.replace(member, **changes).expect_exit(1, saying)
     expect_equal(digests(member.data), before, "the directory after a refusal")
 
@@ -147,7 +147,7 @@ def without_quorum(cluster):
     expect(report.returncode == 0 and "warning" not in report.stdout, report.stdout + report.stderr)
     c.server.stop()
     report = cluster.dry_run(a).stdout
-    expect(f"{c.address}:2380 is down" in report and "once you have replaced 1 " in report, report)
+    expect(f"{c.address}:2380 is down" in report and "once you have replaced a," in report, report)
     cluster.replace(a).wait_logged("etcd has no quorum")
     expect_equal(a.host.get_local(2381, "/readyz")[0], 503, "readiness without a quorum")
     expect("ready to serve" not in a.server.log.read_text(), "it has announced readiness")

@@ -25,7 +25,7 @@ def host_by_host(cluster, leaders_turn, keys=1000):
     expect(report.returncode == 0 and "members     3" in report.stdout, report.stdout + report.stderr)
     clients = [client_of(it, timeout_s=1) for it in order]
     with Workload.running(clients) as workload:
-        cluster.replace(first).wait_logged(WAITING)
+        cluster.replace(first).wait_logged()
         workload.wait_progress(*clients)
         for path in ("/livez", "/readyz", "/health?serializable=false"):
             status, body = first.host.get_local(2381, path)
@@ -116,13 +116,17 @@ def five_members(cluster):
 
 
 def auto_tls(cluster):
-    for member in cluster.add("ab"):
-        member.flags["peer_auto_tls"] = "true"
+    for member in cluster.add("abc"):
+        member.flags |= {"peer_auto_tls": "true", "auto_tls": "true"}
         member.listen_for_peers("https")
+        member.listen_for_clients("https")
+        member.client_flags = ["--insecure-transport=false", "--insecure-skip-tls-verify"]
     cluster.start()
-    for _ in range(2):
-        cluster.check()
-        cluster.replace_all()
+    for member in cluster.members:
+        expect("warning" not in (plan := cluster.plan(member)), plan)
+        cluster.replace(member).wait_logged()
+        cluster.check(member)
+    cluster.replace_all()
     cluster.check()
 
 

@@ -5,10 +5,10 @@ import shutil
 import signal
 from pathlib import Path
 
-from tests.harness.checks import expect, expect_equal
+from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.process import run
 from tests.harness.waiting import TIMEOUT_S
-from tests.takeover.members import digests
+from tests.takeover.members import WayBack, digests
 
 REMOVED = "permanently removed"
 
@@ -55,6 +55,8 @@ def lost_files(cluster):
     change_over(cluster)
     os.truncate(d.data / "member/snap/db", 100)
     shutil.rmtree(e.data / "member")
+    cluster.plan(d)
+    cluster.plan(e)
     cluster.replace(d).wait_logged()
     cluster.replace(e, initial_cluster_state="existing").wait_logged()
     cluster.check()
@@ -72,31 +74,32 @@ def forced(cluster):
 
 
 def back_from_halfway(cluster):
-    """With the printed command, while a service manager keeps starting the last etcd on its old files."""
+    """With the printed commands, while a service manager keeps starting the last etcd on its old files."""
     a, b, c = cluster.add("abc")
-    for member in cluster.members:
-        member.flags["wal_dir"] = f"{member.name}.wal"
+    a.flags["wal_dir"], b.flags["wal_dir"], c.flags["wal_dir"] = "a's wal", "b.etcd/wal", "c.wal"
+    cluster.start()
+    cluster.kill()
+    volumes = (a.data, Path(a.flags["wal_dir"]))
+    for volume in volumes:
+        run("mount", "--bind", volume, volume)
+        (volume / "lost+found").mkdir()
     change_over(cluster)
-    command = [cluster.chainfire, "--endpoints", f"{a.address}:2380", "--credentials", a.data / "root-credentials.toml"]
-    saved = run(*command, "snapshot", "save", "for-etcd.db", "--format=etcd", "--no-auth", "--read-only")
-    printed = saved.split("restore it with: ")[1].splitlines()[0].split()
-
-    def restore(member, *flags):
-        member.server.stop()
-        shutil.rmtree(member.data)
-        own = [f"--name={member.name}", f"--data-dir={member.data}", f"--initial-advertise-peer-urls={member.peer_url}"]
-        run(*printed, *own, f"--initial-cluster={cluster.initial()}", *flags)
-        return cluster.replace(member, program=cluster.program)
-
-    # The operator forgets the old WAL.
-    expect_etcd_exits(restore(a), "ffffffffffffffff")
-    for member in cluster.members:
-        member.server.stop()
-        if member is not c:
-            cluster.replace(c, program=cluster.program)
-        wal_dir = Path(member.flags["wal_dir"])
-        wal_dir.rename(f"{wal_dir}.old")
-        restore(member, f"--wal-dir={wal_dir}")
-        if member is b:
-            cluster.check(a, b)
+    way_back = WayBack(cluster, a)
+    # The operator restores by hand, and forgets the old WAL.
+    run("etcdutl", "snapshot", "restore", "for etcd.db", "--data-dir=by-hand")
+    expect_etcd_exits(cluster.replace(a, program=cluster.program, data_dir="by-hand"), "ffffffffffffffff")
+    # A failure leaves the member as it was.
+    aside = Path("for etcd.db").rename("not copied")
+    refused(way_back.restore, a, saying="for etcd.db")
+    cluster.replace(a).wait_logged()
+    aside.rename("for etcd.db")
+    for member in (a, b):
+        cluster.replace(c, stop=signal.SIGKILL, program=cluster.program)
+        way_back.restore(member)
+    cluster.check(a, b)
+    way_back.restore(c)
+    cluster.check()
+    refused(way_back.restore, a, saying="already restored")
+    expect(all((it / "lost+found").is_dir() for it in volumes), "a file of the operator was moved")
+    cluster.replace_all()
     cluster.check()

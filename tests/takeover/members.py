@@ -1,6 +1,7 @@
 """A cluster that starts on etcd, and whose members are replaced."""
 
 import hashlib
+import os
 import shutil
 import signal
 import subprocess
@@ -8,11 +9,20 @@ from pathlib import Path
 
 from tests.harness import etcd
 from tests.harness.certificates import certificate
+from tests.harness.checks import expect
 from tests.harness.cluster import Cluster
+from tests.harness.process import run
 from tests.harness.waiting import wait_for
 from tests.takeover.client import Client
 
 WAITING = "waiting for a majority"
+METRICS = {"listen_metrics_urls": "http://127.0.0.1:2381"}
+
+
+def seeds():
+    """Those of SEEDS=FIRST-LAST,..."""
+    spans = (map(int, span.split("-")) for span in os.environ.get("SEEDS", "3-4").split(","))
+    return [it for first, last in spans for it in range(first, last + 1)]
 
 
 def digests(directory):
@@ -25,8 +35,35 @@ def copy(source, target):
     subprocess.run(["cp", "--archive", "--sparse=always", source, target], check=True)
 
 
-def client_of(member, timeout_s=30):
-    return Client(member.address, ("ca.crt", f"{member.name}.key", f"{member.name}.crt") if member.client_flags else (), timeout_s)
+def client_of(member, timeout_s=30, certificate=None):
+    name = certificate or member.name
+    return Client(member.address, ("ca.crt", f"{name}.key", f"{name}.crt") if member.client_flags else (), timeout_s)
+
+
+def is_ready(member):
+    return member.host.get_local(2381, "/readyz")[0] == 200
+
+
+def commands_for(name, printed):
+    """The commands that `snapshot save` has printed for one host."""
+    lines = printed.split("\n\n", 1)[1].splitlines()
+    return "\n".join(it for it in lines if not it.startswith("go_back ") or it.split()[1] == name)
+
+
+class WayBack:
+    """Saves the snapshot for etcd, and runs the printed commands."""
+
+    def __init__(self, cluster, member):
+        command = [cluster.chainfire, "--endpoints", f"{member.address}:2380", "--credentials", member.data / "root-credentials.toml"]
+        self.cluster = cluster
+        self.printed = run(*command, "snapshot", "save", "for etcd.db", "--format=etcd", "--no-auth", "--read-only", "--force")
+        self.absent = [it for it in cluster.members if it.program != cluster.ours or not it.server.is_running()]
+
+    def restore(self, member):
+        member.server.stop()
+        directories = {"DATA_DIR": str(member.data), "WAL_DIR": member.flags.get("wal_dir", "")}
+        run("sh", input=commands_for(member.name, self.printed), variables=directories if member in self.absent else {})
+        return self.cluster.replace(member, program=self.cluster.program)
 
 
 class EtcdCluster(Cluster):
@@ -41,7 +78,7 @@ class EtcdCluster(Cluster):
             certificate(member.name, f"IP:{member.address}", "DNS:localhost", ca="ca")
             Path(f"{member.name}.key").chmod(0o600)
             member.use_tls(member.name)
-            member.flags |= {"client_cert_auth": "true", "listen_metrics_urls": "http://127.0.0.1:2381"}
+            member.flags |= METRICS | {"client_cert_auth": "true"}
         return self.members
 
     def replace(self, member, stop=signal.SIGTERM, program=None, **changes):
@@ -62,6 +99,15 @@ class EtcdCluster(Cluster):
             return status.get("leader") == status["header"]["member_id"]
 
         return wait_for("a leader", lambda: next(filter(leads, self.members), None))
+
+    def plan(self, member, **changes):
+        report = self.dry_run(member, **changes)
+        expect(report.returncode == 0, report.stdout + report.stderr)
+        return report.stdout
+
+    def expect_problem(self, member, saying, **changes):
+        report = self.dry_run(member, **changes)
+        expect(report.returncode == 1 and saying in report.stdout + report.stderr, report.stdout + report.stderr)
 
     def dry_run(self, member, **changes):
         flags = etcd.arguments(member.flags | changes)

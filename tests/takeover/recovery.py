@@ -1,7 +1,6 @@
 """After a crash under random writes, the takeover must recover what etcd recovers from the same files."""
 
 import contextlib
-import os
 import random
 import re
 import shutil
@@ -12,7 +11,7 @@ from tests.etcd.differential.scenarios import generator
 from tests.harness.checks import expect
 from tests.harness.waiting import wait_for
 from tests.takeover.client import expect_same
-from tests.takeover.members import client_of, copy
+from tests.takeover.members import client_of, copy, seeds
 
 # etcd forgets a lease with a negative ID when it restarts.
 generator.LEASES[:] = [1, 2, 3]
@@ -139,9 +138,8 @@ def crash(cluster, seed):
 def crashes(cluster):
     """SEEDS=FIRST-LAST,... selects the seeds."""
     cluster.add("abc")
-    spans = (map(int, span.split("-")) for span in os.environ.get("SEEDS", "3-4").split(","))
     replayed = 0
-    for seed in (it for first, last in spans for it in range(first, last + 1)):
+    for seed in seeds():
         print(f"       seed {seed}")
         replayed += crash(cluster, seed)
     expect(replayed, "no database lagged behind its WAL")

@@ -1,17 +1,23 @@
-//! `--check`: a dry run of the takeover. It converts the data in a temporary directory.
+//! `--check`: a dry run of the takeover. It converts the data in a temporary directory, tries what a
+//! start does on this host, and asks the other members.
 
+use std::fs::{self, File};
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use tokio::runtime::Runtime;
 
+use super::rollout::{self, Host};
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
 use crate::cli::terminal::Terminal;
 use crate::cli::transfer::etcd::download_from;
-use crate::config::NodeConfig;
+use crate::config::{EtcdMode, NodeConfig};
 use crate::etcd::database::convert::{ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
+use crate::node::takeover::forecast::{Forecast, REMOVED, Runs};
 use crate::node::takeover::source;
 use crate::storage::directory::holds_data;
 use crate::storage::directory::takeover::{check_names, has_etcd_data};
@@ -24,8 +30,23 @@ const FIXED_PAUSE: Duration = Duration::from_millis(1_500);
 /// The assumed transfer rate of the snapshot to the second member, in bytes per second.
 const TRANSFER_RATE: f64 = 100e6;
 
+/// The share of the space limit from which the check warns.
+const NEARLY_FULL_PERCENT: u64 = 75;
+
+struct Check<'a> {
+    config: &'a NodeConfig,
+    mode: EtcdMode,
+    runtime: &'a Runtime,
+    forecast: Forecast,
+    terminal: Terminal,
+    /// Whether etcd has the directory open.
+    is_running: bool,
+    warnings: Vec<String>,
+    problems: Vec<String>,
+}
+
 pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandError> {
-    let (terminal, data_dir) = (&mut Terminal::standard(), &config.data_dir);
+    let (terminal, data_dir) = (Terminal::standard(), &config.data_dir);
     notes.iter().for_each(|note| terminal.warn(note));
     if holds_data(data_dir) {
         return Err(CommandError::Usage(format!(
@@ -34,109 +55,195 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         )));
     }
     check_names(data_dir)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (member, scratch, _entered) =
-        (data_dir.join("member"), tempfile::tempdir()?, runtime.enter());
-    let key = ClusterKey::generate_shared(&mut entropy::source());
-    let mut members = Vec::new();
-    let mut convert = |data: &EtcdData<'_>| {
-        members.clone_from(&data.members);
-        source::convert(config, data, scratch.path(), &key, &|_| true)
+    let runtime = &tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let _entered = runtime.enter();
+    let mut check = Check {
+        config,
+        mode: *config.etcd_mode.clone().unwrap_or_default(),
+        runtime,
+        forecast: Forecast::new(config).map_err(|error| CommandError::Etcd(error.to_string()))?,
+        terminal,
+        is_running: MemberDirectory::is_in_use(&data_dir.join("member")),
+        warnings: Vec::new(),
+        problems: Vec::new(),
     };
-    let mut started = clock::monotonic();
-    let converted = if has_etcd_data(data_dir) && !MemberDirectory::is_in_use(&member) {
-        terminal.line(format!("source      {}", member.display()))?;
-        source::open(config, &member).and_then(|mut etcd| {
-            if config.etcd_mode.as_ref().is_some_and(|mode| mode.forces_new_cluster) {
-                etcd.remove_other_members();
-            }
-            convert(&source::source_of(&etcd))
-        })
+    if !check.mode.forces_new_cluster && runtime.block_on(check.forecast.is_invited()) {
+        check
+            .print("source", "the cluster, which has changed over; etcd's files are not needed")?;
+    } else if has_etcd_data(data_dir) {
+        check.member()?;
     } else {
-        if !has_etcd_data(data_dir) {
-            terminal.warn(&format!("{} holds no etcd data", data_dir.display()));
-        }
-        let url = config.etcd_mode.iter().flat_map(|mode| mode.client_urls.first()).next();
-        let url = url.map_or("http://localhost:2379", String::as_str);
-        terminal.line(format!("source      a snapshot from {url}"))?;
-        terminal.flush()?;
-        let database = runtime
-            .block_on(download_from(url.to_owned(), config.tls.http.as_ref()))
-            .map_err(reword)?;
-        started = clock::monotonic();
-        Backend::read(&database).map_err(ConvertError::from).and_then(|backend| {
-            source::check_trust(config, backend.members.len())?;
-            let members = backend.members.values().cloned().collect();
-            convert(&EtcdData {
-                database: &database,
-                path: Path::new(url),
-                backend: &backend,
-                wal: &Wal::default(),
-                members,
-            })
-        })
-    };
-    let problems = match converted {
-        Ok(converted) => describe(config, &converted, started.elapsed(), terminal)?,
-        Err(ConvertError::Unfit(problems)) => problems,
-        Err(error) => vec![error.to_string()],
-    };
-    let warnings = runtime.block_on(super::quorum::warnings(&members, &config.name));
-    conclude(&warnings, &problems, terminal)
-}
-
-/// Prints the findings, and fails if there is a problem.
-fn conclude(
-    warnings: &[String],
-    problems: &[String],
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    warnings.iter().try_for_each(|warning| terminal.line(format!("warning     {warning}")))?;
-    problems.iter().try_for_each(|problem| terminal.line(format!("problem     {problem}")))?;
-    if problems.is_empty() {
-        terminal.line("result      this member can be taken over; nothing was changed")?;
+        check.snapshot_only()?;
+        return check.conclude("the data can be taken over, but no member was checked");
     }
-    terminal.flush()?;
-    problems.first().map_or(Ok(()), |_| {
-        Err(CommandError::Etcd("this member cannot be taken over; nothing was changed".to_owned()))
-    })
+    check.host();
+    check.conclude("this member can be taken over")
 }
 
-/// Prints the figures, and returns the problems with the data directory's disk.
-fn describe(
-    config: &NodeConfig,
-    converted: &Converted,
-    elapsed: Duration,
-    terminal: &mut Terminal,
-) -> Result<Vec<String>, CommandError> {
-    let Converted { revision, versions, state_bytes, peers, .. } = converted;
-    let transfer = Duration::from_secs_f64(if peers.len() > 1 {
-        *state_bytes as f64 / TRANSFER_RATE
-    } else {
-        0.0
-    });
-    terminal.line(format!("members     {}", peers.len()))?;
-    terminal.line(format!("revision    {revision}, with {versions} stored versions"))?;
-    terminal.line(format!(
-        "pause       about {:.0} s, plus the restart of the process",
-        (FIXED_PAUSE + elapsed + transfer).as_secs_f64().ceil()
-    ))?;
-    terminal.line(format!(
-        "space       {} in addition to etcd's files, plus the log",
-        ByteSize(*state_bytes)
-    ))?;
-    let Ok(disk) = disk_space(&config.data_dir) else { return Ok(Vec::new()) };
-    let limit = source::limit_on(config, disk.total_bytes, disk.free_bytes);
-    terminal.line(format!(
-        "limit       {}, by the quota and {} of free space",
-        ByteSize(limit),
-        ByteSize(disk.free_bytes)
-    ))?;
-    Ok(Vec::from_iter(
-        (*state_bytes >= limit).then(|| {
-            format!("the disk of {} has too little free space", config.data_dir.display())
-        }),
-    ))
+impl Check<'_> {
+    /// Checks that the member can listen, and change its directories.
+    fn host(&mut self) {
+        self.problems
+            .extend(self.runtime.block_on(self.forecast.listener_problems(self.is_running)));
+        let directories = self.mode.wal_dir.iter().chain([&self.config.data_dir]);
+        for directory in directories.filter(|it| it.exists()) {
+            if let Err(error) = try_rename(directory) {
+                self.problems.push(format!("cannot rename in {}: {error}", directory.display()));
+            }
+        }
+    }
+
+    /// Checks etcd's files, and the cluster that they describe.
+    fn member(&mut self) -> Result<(), CommandError> {
+        let member = self.config.data_dir.join("member");
+        let opened = if self.is_running {
+            let snapshot = self.download()?;
+            let EtcdMode { wal_dir, learners_max, .. } = &self.mode;
+            MemberDirectory::open_running(&member, wal_dir.as_deref(), *learners_max, snapshot)
+                .map_err(ConvertError::from)
+                .and_then(|etcd| source::accept(self.config, etcd))
+        } else {
+            self.print("source", member.display())?;
+            source::open(self.config, &member)
+        };
+        let Some(mut etcd) = self.note(opened) else { return Ok(()) };
+        if etcd.is_removed() {
+            self.problems.push(REMOVED.to_owned());
+            return Ok(());
+        }
+        if self.mode.forces_new_cluster {
+            self.problems.extend(self.runtime.block_on(self.forecast.objection_to_force(&etcd)));
+            etcd.remove_other_members();
+        }
+        self.convert(&source::source_of(&etcd))?;
+        Ok(self.cluster(&etcd)?)
+    }
+
+    fn snapshot_only(&mut self) -> Result<(), CommandError> {
+        self.warnings.push(format!(
+            "{} holds no etcd data; run the check on each member's host, with its --data-dir",
+            self.config.data_dir.display()
+        ));
+        let database = &self.download()?;
+        let backend = Backend::read(database).map_err(ConvertError::from);
+        let Some(backend) = &self.note(backend) else { return Ok(()) };
+        self.note(source::check_trust(self.config, backend.members.len()));
+        let (path, members) =
+            (Path::new("the snapshot"), backend.members.values().cloned().collect());
+        Ok(self.convert(&EtcdData { database, path, backend, wal: &Wal::default(), members })?)
+    }
+
+    fn download(&mut self) -> Result<File, CommandError> {
+        let url = self.mode.client_urls.first().cloned();
+        let url = url.unwrap_or("http://localhost:2379".to_owned());
+        self.print("source", format!("a snapshot from {url}"))?;
+        let file = self.runtime.block_on(download_from(url, self.config.tls.http.as_ref()));
+        Ok(file.map_err(reword)?.try_clone()?)
+    }
+
+    /// Converts the data, and prints the figures.
+    fn convert(&mut self, data: &EtcdData<'_>) -> io::Result<()> {
+        let (scratch, started) = (tempfile::tempdir()?, clock::monotonic());
+        let key = ClusterKey::generate_shared(&mut entropy::source());
+        let converted = source::convert(self.config, data, scratch.path(), &key, &|_| true);
+        let Some(Converted { revision, versions, state_bytes, peers, .. }) = self.note(converted)
+        else {
+            return Ok(());
+        };
+        let sent_bytes = if peers.len() > 1 { state_bytes as f64 } else { 0.0 };
+        let pause = (FIXED_PAUSE + started.elapsed()).as_secs_f64() + sent_bytes / TRANSFER_RATE;
+        // It may be on the disk whose free space is measured.
+        drop(scratch);
+        self.print("members", peers.len())?;
+        self.print("revision", format!("{revision}, with {versions} stored versions"))?;
+        self.print("pause", format!("about {} s, plus the restart of the process", pause.ceil()))?;
+        self.space(state_bytes)
+    }
+
+    fn space(&mut self, bytes: u64) -> io::Result<()> {
+        let data_dir = &self.config.data_dir;
+        self.print(
+            "space",
+            format!("{} in addition to etcd's files, plus the log", ByteSize(bytes)),
+        )?;
+        let Ok(disk) = disk_space(data_dir) else { return Ok(()) };
+        let limit = source::limit_on(self.config, disk.total_bytes, disk.free_bytes);
+        match bytes.saturating_mul(100) / limit.max(1) {
+            ..NEARLY_FULL_PERCENT => {}
+            percent @ NEARLY_FULL_PERCENT..100 => self.warnings.push(format!(
+                "the data will fill {percent} % of the limit; raise --quota-backend-bytes, free \
+                 space, or compact etcd"
+            )),
+            _ => self
+                .problems
+                .push(format!("the disk of {} has too little free space", data_dir.display())),
+        }
+        let (limit, free) = (ByteSize(limit), ByteSize(disk.free_bytes));
+        self.print("limit", format!("{limit}, by the quota and {free} of free space"))
+    }
+
+    /// Asks the other members, and prints the plan unless there is a problem.
+    fn cluster(&mut self, etcd: &MemberDirectory) -> io::Result<()> {
+        let found = self.runtime.block_on(self.forecast.cluster(etcd, self.is_running));
+        self.problems.extend(found.problems);
+        if !self.problems.is_empty() {
+            return Ok(());
+        }
+        let mut hosts = Vec::new();
+        for (member, runs) in found.members {
+            let (is_learner, is_local) = (member.is_learner, member.id == etcd.wal.member_id);
+            let name = match member.name.as_str() {
+                "" => format!("{:x}", member.id),
+                name => name.escape_debug().to_string(),
+            };
+            let state = match runs {
+                Runs::Etcd => "runs etcd",
+                Runs::Chainfire => "runs Chainfire",
+                Runs::Nothing => "is down",
+            };
+            let role = if is_learner { "learner" } else { "voter" };
+            self.print(role, format!("{name} at {} {state}", member.peer_urls().join(",")))?;
+            hosts.push(Host { name, is_learner, runs, is_local });
+        }
+        let plan = rollout::plan(hosts, &found.unserved);
+        self.warnings.extend(plan.warnings);
+        for (number, step) in (1..).zip(plan.steps) {
+            self.print(&format!("step {number}"), step)?;
+        }
+        plan.hints.iter().try_for_each(|hint| self.print("rollout", hint))
+    }
+
+    /// Records a failure as problems.
+    fn note<T>(&mut self, result: Result<T, ConvertError>) -> Option<T> {
+        match result {
+            Ok(value) => return Some(value),
+            Err(ConvertError::Unfit(problems)) => self.problems.extend(problems),
+            Err(error) => self.problems.push(error.to_string()),
+        }
+        None
+    }
+
+    /// Prints the findings, and fails if there is a problem.
+    fn conclude(mut self, result: &str) -> Result<(), CommandError> {
+        let (warnings, problems) = (self.warnings.clone(), self.problems.clone());
+        warnings.iter().try_for_each(|warning| self.print("warning", warning))?;
+        problems.iter().try_for_each(|problem| self.print("problem", problem))?;
+        if problems.is_empty() {
+            return Ok(self.print("result", format!("{result}; nothing was changed"))?);
+        }
+        Err(CommandError::Etcd("this member cannot be taken over; nothing was changed".to_owned()))
+    }
+
+    fn print(&mut self, label: &str, text: impl std::fmt::Display) -> io::Result<()> {
+        self.terminal.line(format!("{label:12}{text}"))?;
+        self.terminal.flush()
+    }
+}
+
+/// Renames a new directory in `parent`, and removes it.
+fn try_rename(parent: &Path) -> io::Result<()> {
+    let (from, to) = (tempfile::tempdir_in(parent)?, tempfile::tempdir_in(parent)?);
+    fs::rename(from.path(), to.path())
 }
 
 /// Replaces the importer's flags in its advice by their equivalents for `chainfire etcd`.

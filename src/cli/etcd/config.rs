@@ -61,13 +61,16 @@ impl Plan {
     fn set_listeners(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (config, defaults) = (&mut self.config, NodeConfig::default());
         let mut clients = listeners(given, "listen-client-urls", Some(ETCD_PORT))?;
-        clients.extend(listeners(given, "listen-client-http-urls", None)?);
+        let for_http = listeners(given, "listen-client-http-urls", None)?;
+        let http_ports = for_http.iter().map(|url| url.address.port()).collect();
+        clients.extend(for_http);
         let unless_all = |flag| {
             let items = Some(given.list(flag)).filter(|items| !items.contains(&"*"));
             items.into_iter().flatten().map(str::to_owned).collect()
         };
         let mut mode = EtcdMode {
             clients,
+            http_ports,
             peers: listeners(given, "listen-peer-urls", Some(PEER_PORT))?,
             metrics: listeners(given, "listen-metrics-urls", None)?,
             client_urls: urls(given, "advertise-client-urls")?,

@@ -14,7 +14,7 @@ mod config;
 mod flags;
 mod log;
 mod members;
-mod quorum;
+mod rollout;
 mod sources;
 #[cfg(test)]
 mod tests;

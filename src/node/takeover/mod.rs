@@ -17,7 +17,12 @@
 //! The next start converts again, and resumes at the recorded step.
 
 mod election;
+pub mod forecast;
+mod forwarding;
 mod ports;
+mod proxy;
+mod queries;
+mod routes;
 pub mod source;
 mod status;
 mod survey;
@@ -107,6 +112,7 @@ pub(super) async fn run(
         own: Report::Converting,
         text: String::new(),
         peers: BTreeMap::new(),
+        routes: routes::Routes::default(),
     });
     let member = Member {
         config,
@@ -181,6 +187,7 @@ impl Member<'_> {
         self.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
         tokio::select! {
             outcome = self.decide(&etcd, step) => outcome,
+            error = Box::pin(forwarding::maintain(&self.status, survey, &etcd)) => Err(error),
             never = status::poll(&self.status, survey.exchange, survey.tls) => match never {},
         }
     }
@@ -293,11 +300,7 @@ impl Member<'_> {
                     "etcd's files are fenced; waiting until member {member:x} is elected and serves"
                 ));
             } else if let Some(peers) = peers {
-                let advice = if is_ready {
-                    ""
-                } else {
-                    "; etcd has no quorum, so replace the next voter now"
-                };
+                let advice = self.status.borrow().advice();
                 self.report(format!("waiting for a majority of the voters{peers}{advice}"));
                 if may_proxy && !std::mem::replace(&mut is_proxy, true) {
                     self.start_proxy();
@@ -364,7 +367,7 @@ impl Member<'_> {
         for listener in &self.listeners.etcd {
             self.serve(
                 listener.clone().with_tls(None),
-                Service::Proxy { has_tls: listener.has_tls() },
+                Service::Proxy(proxy::Proxy::new(self.config, listener)),
             );
         }
         tracing::info!("takeover: forwarding clients to etcd");

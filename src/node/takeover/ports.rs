@@ -2,25 +2,20 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use http::{Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, copy_bidirectional};
+use tokio::io::AsyncReadExt;
 use tokio::sync::watch;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::timeout_at;
 
+use super::proxy::Proxy;
 use super::status::Status;
-use crate::net::Stream;
 use crate::net::listener::{Connection, PlainConnection, Protocol, SetupError};
 use crate::rpc::peer::takeover::{REQUEST, ReportExchange};
-use crate::rpc::transport::open;
-
-/// How long a member may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Port {
     pub(super) service: Service,
@@ -32,10 +27,7 @@ pub(super) enum Service {
     /// Sends reports to other members. To etcd, this member looks down.
     Reports(ReportExchange),
     Probes,
-    /// Proxies the bytes to etcd, which does all authentication.
-    Proxy {
-        has_tls: bool,
-    },
+    Proxy(Proxy),
 }
 
 impl Protocol for Port {
@@ -66,10 +58,9 @@ impl Protocol for Port {
                         .serve_connection(TokioIo::new(stream), probe);
                     timeout_at(setup_deadline, served).await.ok()?.ok()
                 }
-                Service::Proxy { has_tls } => {
+                Service::Proxy(proxy) => {
                     slot.admit(&remote.ip().to_string()).ok()?;
-                    let mut upstream = self.connect(*has_tls).await?;
-                    copy_bidirectional(&mut stream, &mut upstream).await.ok().map(drop)
+                    proxy.serve(stream, self.status.clone(), setup_deadline).await
                 }
             }
         };
@@ -87,19 +78,6 @@ impl Protocol for Port {
 }
 
 impl Port {
-    async fn connect(&self, with_tls: bool) -> Option<Stream> {
-        let upstreams = self.status.borrow().upstreams();
-        for (address, has_tls) in upstreams {
-            if has_tls == with_tls
-                && let Ok(Ok(stream)) =
-                    timeout(CONNECT_TIMEOUT, open(&address, None, None, CONNECT_TIMEOUT)).await
-            {
-                return Some(stream);
-            }
-        }
-        None
-    }
-
     /// A waiting member is ready while etcd serves its clients, so that a rolling update continues.
     async fn probe(&self, uri: Uri) -> Result<Response<String>, Infallible> {
         let (is_ready, step) = {

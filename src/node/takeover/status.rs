@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::routes::Routes;
 use crate::config::NodeConfig;
 use crate::etcd::database::read::MemberDirectory;
 use crate::net::TlsClient;
@@ -25,13 +26,13 @@ pub(super) struct Status {
     pub(super) text: String,
     /// By peer address.
     pub(super) peers: BTreeMap<String, Peer>,
+    pub(super) routes: Routes,
 }
 
 pub(super) struct Peer {
     /// etcd's ID of the member, or 0 if it is known only from the flags.
     id: u64,
     pub(super) is_plain: bool,
-    client_urls: Vec<String>,
     /// `None` until the member has been polled.
     pub(super) report: Option<Result<Option<Report>, String>>,
 }
@@ -61,9 +62,20 @@ impl Status {
         is_waiting(&self.own) && self.peers.values().any(|peer| peer.report == Some(Ok(None)))
     }
 
-    /// Returns whether this member waits, and those that still run etcd have a quorum to serve its
-    /// clients.
+    /// Returns whether this member waits, and etcd serves the clients of each of its listeners.
     pub(super) fn is_ready(&self) -> bool {
+        self.has_etcd_quorum() && self.routes.are_complete()
+    }
+
+    /// Describes why a waiting member is not ready. It is empty if there is no reason.
+    pub(super) fn advice(&self) -> String {
+        match self.has_etcd_quorum() {
+            true => self.routes.failures().map(|failure| format!("; {failure}")).collect(),
+            false => "; etcd has no quorum, so replace the next voter now".to_owned(),
+        }
+    }
+
+    fn has_etcd_quorum(&self) -> bool {
         let Report::Electing(_, own) = &self.own else { return false };
         let runs_etcd =
             |id: &&u64| self.peers.values().any(|it| it.id == **id && it.report == Some(Ok(None)));
@@ -85,35 +97,14 @@ impl Status {
         parts.collect()
     }
 
-    /// Returns the client address of each member that still runs etcd, and whether it has TLS.
-    pub(super) fn upstreams(&self) -> Vec<(String, bool)> {
-        let is_local = |address: &str| {
-            ["localhost:", "127.", "[::1]", "unix:"].iter().any(|it| address.starts_with(it))
-        };
-        let mut found = Vec::new();
-        for (peer_addr, peer) in self.peers.iter().filter(|(_, it)| it.report == Some(Ok(None))) {
-            let urls = peer
-                .client_urls
-                .iter()
-                .filter_map(|url| Some((client_address(url, peer_addr)?, !is_plain(url))));
-            // Another machine's loopback address would lead back here.
-            found.extend(urls.filter(|(address, _)| is_local(peer_addr) || !is_local(address)));
-        }
-        found
+    /// Returns the peer address and ID of each member that runs etcd, and whether it has no TLS.
+    pub(super) fn etcd_peers(&self) -> Vec<(String, u64, bool)> {
+        let running = self.peers.iter().filter(|(_, it)| it.report == Some(Ok(None)));
+        running.map(|(address, it)| (address.clone(), it.id, it.is_plain)).collect()
     }
 }
 
-/// Returns the address of a member's client URL. A wildcard host, which etcd lets a member
-/// advertise, stands for the host of its peer address.
-fn client_address(url: &str, peer_addr: &str) -> Option<String> {
-    let address = address_of(url)?;
-    if !["://:", "://0.0.0.0:", "://[::]:"].iter().any(|wildcard| url.contains(wildcard)) {
-        return Some(address);
-    }
-    Some(format!("{}:{}", peer_addr.rsplit_once(':')?.0, address.rsplit_once(':')?.1))
-}
-
-fn cluster_of(report: &Report) -> Option<u64> {
+pub(super) fn cluster_of(report: &Report) -> Option<u64> {
     match report {
         Report::Converting => None,
         Report::Electing(cluster, _) => Some(*cluster),
@@ -131,10 +122,7 @@ pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<
     let (members, mut peers) = (&etcd.membership.members, BTreeMap::new());
     for address in config.join.iter().filter(|_| !members.contains_key(&etcd.wal.member_id)) {
         let is_plain = config.etcd_mode.iter().any(|mode| mode.plain_peers.contains(address));
-        peers.insert(
-            address.clone(),
-            Peer { id: 0, is_plain, client_urls: Vec::new(), report: None },
-        );
+        peers.insert(address.clone(), Peer { id: 0, is_plain, report: None });
     }
     for member in members
         .values()
@@ -142,12 +130,7 @@ pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<
         .filter(|it| it.id != etcd.wal.member_id)
     {
         let Some(url) = member.peer_urls().first() else { continue };
-        let peer = Peer {
-            id: member.id,
-            is_plain: is_plain(url),
-            client_urls: member.client_urls.clone(),
-            report: None,
-        };
+        let peer = Peer { id: member.id, is_plain: is_plain(url), report: None };
         peers.extend(address_of(url).map(|address| (address, peer)));
     }
     peers

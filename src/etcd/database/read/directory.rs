@@ -39,13 +39,40 @@ impl MemberDirectory {
         wal_dir: Option<&Path>,
         learners_max: usize,
     ) -> Result<Self, ReadError> {
-        let mut path = member.join("snap/db");
+        let path = member.join("snap/db");
         let _lock = File::open(&path).map_err(ReadError::at(&path))?;
         if let Err(TryLockError::WouldBlock) = _lock.try_lock() {
             return Err(ReadError::at(&path)(ReadError::invalid("it is in use; stop etcd first")));
         }
         let wal = Wal::read(wal_dir.unwrap_or(&member.join("wal")))?;
-        let mut backend = Backend::read(&_lock).map_err(ReadError::at(&path))?;
+        Self::recover(member, wal, _lock, learners_max)
+    }
+
+    /// Like [`open`](Self::open), while etcd runs. A snapshot that it has just sent stands in for
+    /// its database.
+    pub fn open_running(
+        member: &Path,
+        wal_dir: Option<&Path>,
+        learners_max: usize,
+        snapshot: File,
+    ) -> Result<Self, ReadError> {
+        let read = || Wal::read(wal_dir.unwrap_or(&member.join("wal")));
+        // A write in progress looks like damage, but only damage stays in one place.
+        let read = || read().or_else(|_| read());
+        let mut wal = read()?;
+        wal.has_data_after_end = wal.has_data_after_end
+            && read().map(|again| again.has_data_after_end && again.last() == wal.last())?;
+        Self::recover(member, wal, snapshot, learners_max)
+    }
+
+    fn recover(
+        member: &Path,
+        wal: Wal,
+        _lock: File,
+        learners_max: usize,
+    ) -> Result<Self, ReadError> {
+        let (mut database, mut path) = (_lock.try_clone()?, member.join("snap/db"));
+        let mut backend = Backend::read(&database).map_err(ReadError::at(&path))?;
         let snapshot = wal.snapshots.last().copied().filter(|it| it.index > 0);
         // etcd stopped while it installed a snapshot from the leader.
         if let Some(LogId { index, .. }) = snapshot.filter(|it| it.index > backend.applied_index)
@@ -53,6 +80,7 @@ impl MemberDirectory {
         {
             path.set_file_name(format!("{index:016x}.snap.db"));
             backend = Backend::read(&received).map_err(ReadError::at(&path))?;
+            database = received;
         }
         // With a log that lacks acknowledged entries, this member could elect an outdated one.
         if wal.has_data_after_end || wal.last().index < backend.applied_index {
@@ -64,11 +92,17 @@ impl MemberDirectory {
         }
         let membership =
             snapshot.map(|id| read_snapshot(member, id)).transpose()?.unwrap_or_default();
-        let (database, voter_sets) = (File::open(&path)?, vec![membership.voters()]);
+        let voter_sets = vec![membership.voters()];
         let mut directory =
             Self { database, database_path: path, backend, wal, membership, voter_sets, _lock };
         directory.apply_conf_changes(snapshot.map_or(0, |it| it.index), learners_max)?;
         Ok(directory)
+    }
+
+    /// Returns whether the log has a committed removal of this member.
+    pub fn is_removed(&self) -> bool {
+        let Membership { removed, leaving, .. } = &self.membership;
+        removed.contains(&self.wal.member_id) && !leaving.contains_key(&self.wal.member_id)
     }
 
     /// Does what `--force-new-cluster` does.

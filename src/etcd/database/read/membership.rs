@@ -37,7 +37,7 @@ pub struct Membership {
     pub members: BTreeMap<u64, Member>,
     /// Members whose removal may not be committed.
     pub leaving: BTreeMap<u64, Member>,
-    removed: BTreeSet<u64>,
+    pub(super) removed: BTreeSet<u64>,
     /// Whether keys were written through the v2 API.
     pub has_v2_keys: bool,
 }

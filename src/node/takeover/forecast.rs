@@ -1,0 +1,147 @@
+//! Foresees for `--check` what a start will find outside etcd's files: its keys, its listeners and
+//! the other members. It uses the code of the start.
+
+use futures_util::future::join_all;
+
+use super::queries::{Standing, connect, standing};
+use super::routes::{Router, Routes, Upstream, is_generated};
+use super::survey::Survey;
+use crate::config::{NodeConfig, TlsSection};
+use crate::etcd::database::read::{Member, MemberDirectory};
+use crate::net::{ListenError, Listener, TlsClient};
+use crate::node::StartError;
+use crate::node::tls::Certificates;
+use crate::rpc::peer::takeover::ReportExchange;
+use crate::types::etcd_records::{address_of, is_plain};
+use crate::types::takeover::Report;
+
+pub const REMOVED: &str = "this member was removed from the cluster; add it again under etcd first";
+
+/// The means of a member that has not started.
+pub struct Forecast {
+    config: NodeConfig,
+    exchange: ReportExchange,
+    tls: Option<TlsClient>,
+    router: Router,
+}
+
+/// What a member runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runs {
+    Etcd,
+    Chainfire,
+    Nothing,
+}
+
+/// The cluster as this member would find it.
+#[derive(Default)]
+pub struct Findings {
+    pub members: Vec<(Member, Runs)>,
+    /// Which clients would not be served while this member waits, and why.
+    pub unserved: Vec<String>,
+    pub problems: Vec<String>,
+}
+
+impl Forecast {
+    /// Loads the cluster key and the certificates, except those that the start generates.
+    pub fn new(given: &NodeConfig) -> Result<Self, StartError> {
+        let mut config = given.clone();
+        let is_missing = |it: &mut TlsSection| is_generated(given, it) && !it.key.exists();
+        config.tls.http.take_if(is_missing);
+        config.tls.peer.take_if(is_missing);
+        let trusts_network = config.etcd_mode.iter().any(|mode| mode.trusts_network);
+        Ok(Self {
+            exchange: ReportExchange::new(Some(&super::load_key(&config)?), trusts_network),
+            tls: Certificates::load(&config)?.to_peers,
+            router: Router::new(&config)?,
+            config,
+        })
+    }
+
+    /// Binds each address for a moment, and returns the failures.
+    pub async fn listener_problems(&self, is_running: bool) -> Vec<String> {
+        let mode = self.config.etcd_mode.clone().unwrap_or_default();
+        let urls = [mode.clients, mode.peers, mode.metrics].concat();
+        let of_etcd = urls.iter().filter(|it| it.path.is_none()).map(|it| (it.address, is_running));
+        let own = [self.config.listen_client, self.config.listen_http].map(|it| (it, false));
+        let mut problems = Vec::new();
+        for (address, is_held_by_etcd) in of_etcd.chain(own) {
+            match Listener::bind_both_families(address).await {
+                Err(ListenError::InUse { .. }) if is_held_by_etcd => {}
+                bound => problems.extend(bound.err().map(|error| error.to_string())),
+            }
+        }
+        problems
+    }
+
+    /// Returns whether the cluster has changed over, and awaits this member.
+    pub async fn is_invited(&self) -> bool {
+        self.survey().invitation().await.is_some()
+    }
+
+    /// Returns why a start with `--force-new-cluster` would be refused, if it would.
+    pub async fn objection_to_force(&self, etcd: &MemberDirectory) -> Option<String> {
+        self.survey().objection_to_force(etcd).await
+    }
+
+    /// Asks every other member, and tries a request for each kind of client.
+    pub async fn cluster(&self, etcd: &MemberDirectory, is_running: bool) -> Findings {
+        let members = etcd.membership.members.values();
+        let answers = join_all(members.clone().map(async |member| match is_running {
+            _ if member.id != etcd.wal.member_id => self.ask(etcd, member).await,
+            true => Ok((Runs::Etcd, Vec::new())),
+            false => Ok((Runs::Nothing, Vec::new())),
+        }));
+        let (mut findings, mut upstreams) = (Findings::default(), Vec::new());
+        for (answer, member) in answers.await.into_iter().zip(members) {
+            let (runs, listeners) = answer.unwrap_or_else(|problem| {
+                findings.problems.push(problem);
+                (Runs::Nothing, Vec::new())
+            });
+            findings.members.push((member.clone(), runs));
+            upstreams.extend(listeners);
+        }
+        findings.problems.dedup();
+        findings
+            .unserved
+            .extend(self.router.search(upstreams, &Routes::default()).await.failures());
+        findings
+    }
+
+    async fn ask(
+        &self,
+        etcd: &MemberDirectory,
+        member: &Member,
+    ) -> Result<(Runs, Vec<Upstream>), String> {
+        let url = member.peer_urls().first().map_or("", String::as_str);
+        let (address, tls) = (address_of(url).unwrap_or_default(), self.tls.as_ref());
+        let (cluster, own) = (etcd.wal.cluster_id, etcd.wal.member_id);
+        let runs = match self.exchange.ask(&address, is_plain(url), tls).await {
+            Ok(None) => {
+                let standing = standing(&address, tls.filter(|_| !is_plain(url)), cluster, own);
+                let Standing::Listed(members) = Box::pin(standing).await? else {
+                    return Err(REMOVED.to_owned());
+                };
+                let listed = members.iter().filter(|it| it.id == member.id);
+                return Ok((
+                    Runs::Etcd,
+                    listed.flat_map(|it| Upstream::of(it, &address)).collect(),
+                ));
+            }
+            Ok(Some(it)) if super::status::cluster_of(&it).is_some_and(|id| id != cluster) => {
+                return Err(format!("{address} belongs to another cluster"));
+            }
+            Ok(Some(Report::Serving(it))) if !it.awaited.contains_key(&own) => {
+                return Err(format!("{address} has changed over, and does not expect this member"));
+            }
+            Ok(Some(_)) => Runs::Chainfire,
+            Err(reason) if connect(&address, None).await.is_ok() => return Err(reason),
+            Err(_) => Runs::Nothing,
+        };
+        Ok((runs, Vec::new()))
+    }
+
+    fn survey(&self) -> Survey<'_> {
+        Survey { config: &self.config, exchange: &self.exchange, tls: self.tls.as_ref() }
+    }
+}

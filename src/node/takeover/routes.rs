@@ -1,0 +1,272 @@
+//! Finds the way by which each kind of client of a waiting member reaches etcd.
+//!
+//! A client's bytes pass through unchanged where that works. It does not if the other member's
+//! certificate lacks this member's name, or if only the other member uses TLS. This member then
+//! opens its own TLS connection to etcd.
+//!
+//! # Invariants
+//! - A route is reported only after etcd has served a request on it.
+//! - What a client has encrypted is never sent in clear text, or to a server that is not verified.
+//! - This member's certificate stands in for a client's only while etcd's authentication is
+//!   disabled, because etcd would otherwise give the client the rights of that certificate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::PathBuf;
+
+use super::queries::{self, connect};
+use crate::config::{NodeConfig, TlsSection};
+use crate::etcd::database::read::Member;
+use crate::net::tls::{EtcdPeerFiles, IdentityFiles, TlsServer, is_for_host_of, system_ca};
+use crate::net::{Stream, TlsClient};
+use crate::node::StartError;
+use crate::node::tls::Certificates;
+use crate::types::etcd_records::{address_of, is_plain};
+use crate::types::tls_policy::TlsPolicy;
+
+/// The clients of a listener.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Clients {
+    /// The port, if it is one of `--listen-client-http-urls`.
+    pub(super) http_port: Option<u16>,
+    pub(super) has_tls: bool,
+}
+
+/// The result of a search.
+#[derive(Clone, Default)]
+pub(super) struct Routes {
+    /// The route of each kind of client, or why there is none. Empty before the first search.
+    pub(super) found: BTreeMap<Clients, Result<Route, String>>,
+    pub(super) upstreams: Vec<Upstream>,
+}
+
+/// A client listener of a voter that runs etcd.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Upstream {
+    pub(super) address: String,
+    pub(super) has_tls: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Route {
+    pub(super) address: String,
+    /// The advertised listener of the same member.
+    upstream: Upstream,
+    /// Set if etcd uses TLS at the address.
+    dialer: Option<Dialer>,
+    /// Whether the client's bytes pass through unchanged.
+    is_direct: bool,
+    /// Ends the client's TLS, unless the route is direct.
+    pub(super) server: Option<TlsServer>,
+}
+
+#[derive(Clone)]
+struct Dialer {
+    tls: TlsClient,
+    verifies: bool,
+    has_certificate: bool,
+}
+
+pub(super) struct Router {
+    clients: BTreeSet<Clients>,
+    /// etcd's flags do not say how to be its client, so these are the combinations of their files.
+    dialers: Vec<Dialer>,
+    server: Option<TlsServer>,
+    /// The addresses for which clients verify this member's certificate.
+    names: Vec<String>,
+    /// etcd applies `--host-whitelist` only to connections without TLS.
+    may_add_tls: bool,
+}
+
+impl Clients {
+    pub(super) fn at(config: &NodeConfig, port: u16, has_tls: bool) -> Self {
+        let is_http = config.etcd_mode.iter().any(|mode| mode.http_ports.contains(&port));
+        Self { http_port: is_http.then_some(port), has_tls }
+    }
+}
+
+impl fmt::Display for Clients {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.has_tls { "https clients" } else { "http clients" })?;
+        self.http_port.iter().try_for_each(|port| write!(f, " of port {port}"))
+    }
+}
+
+impl Routes {
+    pub(super) fn are_complete(&self) -> bool {
+        !self.found.is_empty() && self.found.values().all(Result::is_ok)
+    }
+
+    pub(super) fn failures(&self) -> impl Iterator<Item = String> {
+        self.found.iter().filter_map(|(clients, route)| {
+            Some(format!("{clients} cannot be forwarded to etcd: {}", route.as_ref().err()?))
+        })
+    }
+}
+
+impl Upstream {
+    /// Returns the listeners that a member advertises. A learner serves no client.
+    pub(super) fn of(member: &Member, peer_addr: &str) -> Vec<Self> {
+        let is_local = |address: &str| {
+            ["localhost:", "127.", "[::1]", "unix:"].iter().any(|it| address.starts_with(it))
+        };
+        let listeners =
+            member.client_urls.iter().filter(|_| !member.is_learner).filter_map(|url| {
+                Some(Self { address: client_address(url, peer_addr)?, has_tls: !is_plain(url) })
+            });
+        // Another machine's loopback address would lead back here.
+        listeners.filter(|it| is_local(peer_addr) || !is_local(&it.address)).collect()
+    }
+}
+
+impl Route {
+    /// Returns whether etcd sees this member's certificate in place of the client's.
+    pub(super) fn lends_certificate(&self) -> bool {
+        !self.is_direct && self.dialer.as_ref().is_some_and(|it| it.has_certificate)
+    }
+
+    /// Connects to etcd for a client.
+    pub(super) async fn open(&self, is_http2: bool) -> Result<Stream, String> {
+        self.dial(&self.address, !self.is_direct, is_http2).await
+    }
+
+    async fn dial(&self, address: &str, with_tls: bool, is_http2: bool) -> Result<Stream, String> {
+        let protocols: &[&str] = if is_http2 { &["h2"] } else { &["http/1.1"] };
+        let dialer = self.dialer.clone().filter(|_| with_tls);
+        connect(address, dialer.map(|it| it.tls.with_protocols(protocols)).as_ref()).await
+    }
+}
+
+impl Router {
+    pub(super) fn new(config: &NodeConfig) -> Result<Self, StartError> {
+        let mode = config.etcd_mode.clone().unwrap_or_default();
+        let clients = mode.clients.iter();
+        // No client can verify the certificate of `--auto-tls`.
+        let is_verified = config.tls.http.as_ref().is_some_and(|it| !is_generated(config, it));
+        let urls = mode.client_urls.iter().filter(|url| is_verified && !is_plain(url));
+        let peer_addr = config.advertise_peer.as_deref().unwrap_or_default();
+        let server = Certificates::load(config)?.http;
+        Ok(Self {
+            clients: clients.map(|it| Clients::at(config, it.address.port(), it.has_tls)).collect(),
+            dialers: dialers(config, mode.peer_ca.clone(), mode.peer_client_files.clone()),
+            server: server.map(|it| it.with_protocols(&["h2", "http/1.1"])),
+            names: urls.filter_map(|url| client_address(url, peer_addr)).collect(),
+            may_add_tls: mode.hosts.is_empty(),
+        })
+    }
+
+    /// Tries a request for each kind of client. A route that still works is kept.
+    pub(super) async fn search(&self, upstreams: Vec<Upstream>, before: &Routes) -> Routes {
+        let mut found = BTreeMap::new();
+        for &clients in &self.clients {
+            let known = before.found.get(&clients).cloned().and_then(Result::ok);
+            let mut routes = Vec::from_iter(known.filter(|it| upstreams.contains(&it.upstream)));
+            routes.extend(upstreams.iter().flat_map(|it| self.candidates(clients, it)));
+            found.insert(clients, self.first_working(clients, routes).await);
+        }
+        Routes { found, upstreams }
+    }
+
+    fn candidates(&self, clients: Clients, upstream: &Upstream) -> Vec<Route> {
+        // etcd does not advertise its HTTP listener. Members usually have it on the same port.
+        let (address, has_tls) = match (clients.http_port, upstream.address.rsplit_once(':')) {
+            (Some(port), Some((host, _))) => (format!("{host}:{port}"), clients.has_tls),
+            _ => (upstream.address.clone(), upstream.has_tls),
+        };
+        let route = |dialer| Route {
+            address: address.clone(),
+            upstream: upstream.clone(),
+            dialer,
+            is_direct: has_tls == clients.has_tls,
+            server: None,
+        };
+        match (clients.has_tls, has_tls) {
+            (false, false) => vec![route(None)],
+            (true, false) => Vec::new(),
+            (false, true) if !self.may_add_tls => Vec::new(),
+            (_, true) => self.dialers.iter().cloned().map(Some).map(route).collect(),
+        }
+    }
+
+    async fn first_working(&self, clients: Clients, routes: Vec<Route>) -> Result<Route, String> {
+        let mut failure = None;
+        for route in routes {
+            match Box::pin(self.probe(clients, route)).await {
+                Ok(route) => return Ok(route),
+                Err(reason) => failure = failure.or(Some(reason)),
+            }
+        }
+        Err(failure.unwrap_or("no running voter advertises a suitable client URL".to_owned()))
+    }
+
+    async fn probe(&self, clients: Clients, mut route: Route) -> Result<Route, String> {
+        let stream = route.dial(&route.address, true, clients.http_port.is_none()).await?;
+        let certificate = stream.peer_certificate().unwrap_or_default();
+        if clients.has_tls && !self.names.iter().all(|name| is_for_host_of(name, certificate)) {
+            (route.is_direct, route.server) = (false, self.server.clone());
+        }
+        if !route.is_direct && route.dialer.as_ref().is_some_and(|it| !it.verifies) {
+            return Err(format!(
+                "no CA in the flags has signed the certificate of {}",
+                route.address
+            ));
+        }
+        match clients.http_port {
+            None => queries::read(stream, &route.address).await?,
+            Some(_) => queries::health(stream, &route.address).await?,
+        }
+        let Upstream { address, has_tls } = &route.upstream;
+        if route.lends_certificate()
+            && !queries::is_open(route.dial(address, *has_tls, true).await?).await?
+        {
+            return Err("authentication is enabled, so this member's certificate must not stand \
+                        in for theirs"
+                .to_owned());
+        }
+        Ok(route)
+    }
+}
+
+/// Returns whether a certificate is that of `--auto-tls` or `--peer-auto-tls`.
+pub(super) fn is_generated(config: &NodeConfig, section: &TlsSection) -> bool {
+    section.certificate.starts_with(config.data_dir.join("fixtures"))
+}
+
+/// Combines the member's CAs and certificates, the most likely first.
+fn dialers(
+    config: &NodeConfig,
+    peer_ca: Option<PathBuf>,
+    peer_client_files: Option<(PathBuf, PathBuf)>,
+) -> Vec<Dialer> {
+    let client_ca = config.tls.http.as_ref().and_then(|it| it.ca.clone());
+    let sections = config.tls.http.iter().chain(&config.tls.peer);
+    let files =
+        sections.map(|it| (it.certificate.clone(), it.key.clone())).chain(peer_client_files);
+    // etcd asks for a certificate only if it has a CA for clients.
+    let mut identities = if client_ca.is_some() { files.map(Some).collect() } else { vec![None] };
+    let mut cas = Vec::from_iter([client_ca, peer_ca].into_iter().flatten());
+    cas.extend(config.tls.http.as_ref().and(system_ca()));
+    identities.dedup();
+    cas.dedup();
+    let mut dialers = Vec::new();
+    for ca in cas.into_iter().map(Some).chain([None]) {
+        for identity in identities.iter().cloned() {
+            let (verifies, has_certificate) = (ca.is_some(), identity.is_some());
+            let identity = identity.map(|(certificate, key)| IdentityFiles { certificate, key });
+            let files = EtcdPeerFiles { ca: ca.clone(), identity, policy: TlsPolicy::default() };
+            let tls = TlsClient::for_etcd_peers(files, None);
+            dialers.extend(tls.map(|tls| Dialer { tls, verifies, has_certificate }));
+        }
+    }
+    dialers
+}
+
+/// Returns the address of a member's client URL. A wildcard host, which etcd lets a member
+/// advertise, stands for the host of its peer address.
+fn client_address(url: &str, peer_addr: &str) -> Option<String> {
+    let address = address_of(url)?;
+    if !["://:", "://0.0.0.0:", "://[::]:"].iter().any(|wildcard| url.contains(wildcard)) {
+        return Some(address);
+    }
+    Some(format!("{}:{}", peer_addr.rsplit_once(':')?.0, address.rsplit_once(':')?.1))
+}
