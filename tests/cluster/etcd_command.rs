@@ -97,7 +97,7 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
     let joiner =
         second.start(directory.path(), &format!("{flags} --cluster-key a.etcd/cluster-key.toml"));
     joiner.wait_ready();
-    assert!(directory.path().join("b.etcd/member").is_file());
+    assert!(directory.path().join("b.etcd/member/snap/db").is_file());
     let joined = Etcd::anonymous(second.clients[0]).await;
     let votes = async || {
         let request = MemberListRequest::default();
@@ -135,7 +135,7 @@ fn etcds_data_is_not_taken_over_when_it_is_incomplete_or_was_imported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_serves() {
+async fn a_guard_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_serves() {
     let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
     let guard = directory.path().join("a.etcd/member");
     let process = member.start(directory.path(), "");
@@ -143,7 +143,7 @@ async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_se
     put(&Etcd::anonymous(member.clients[0]).await, "k", 1).await.expect("put");
     drop(process);
     // Simulate what etcd does to the data directory of an earlier release.
-    fs::remove_file(&guard).expect("a regular file");
+    fs::remove_dir_all(&guard).expect("the guard");
     fs::create_dir_all(guard.join("wal")).expect("created");
 
     let mut process = member.start(directory.path(), "");
@@ -157,7 +157,12 @@ async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_se
 
     fs::rename(&guard, guard.with_extension("etcd")).expect("etcd's directory is untouched");
     member.start(directory.path(), "").wait_ready();
-    assert!(guard.is_file());
+    assert!(guard.join("snap/db").is_file() && guard.join("wal").is_dir());
+
+    fs::remove_dir_all(&guard).expect("the guard");
+    fs::write(&guard, "").expect("written");
+    member.start(directory.path(), "").wait_ready();
+    assert!(guard.is_file(), "release 0.4 needs its own guard after a rollback");
 }
 
 #[tokio::test(flavor = "multi_thread")]

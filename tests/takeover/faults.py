@@ -177,7 +177,7 @@ def strangers(cluster):
     with socket.create_connection((a.address, 2380)) as stranger:
         stranger.sendall(b"\x95CHFTKO\n" + bytes(64))
         expect_equal(stranger.recv(99), b"", "the response to a stranger")
-    expect_throughout(1, lambda: (a.data / "member").is_dir() and (b.data / "member").is_dir(), "a member has fenced")
+    expect_throughout(1, lambda: not any((it.data / "member.etcd").exists() for it in (a, b)), "a member has fenced")
     cluster.replace(b, cluster_key="a/cluster-key.toml").wait_logged("ready node=")
 
 

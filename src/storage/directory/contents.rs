@@ -142,7 +142,8 @@ fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError
         let final_name = name.strip_suffix(durable_file::UNFINISHED_SUFFIX).unwrap_or(&name);
         let is_part_of_key =
             final_name != name && KEYS.iter().any(|key| final_name.starts_with(key));
-        let is_guard = name == ETCD_MEMBER && etcd_guard::exists(path);
+        let is_guard = name == etcd_guard::UNFINISHED
+            || name == ETCD_MEMBER && etcd_guard::is_guard(&path.join(ETCD_MEMBER));
         if is_part_of_key
             || is_guard
             || BEFORE_FORMAT.contains(&final_name)
@@ -185,7 +186,7 @@ pub(in crate::storage) fn remove_contents(path: &Path) -> Result<(), StorageErro
             durable_file::remove(&path)?;
         }
     }
-    etcd_guard::remove(path)?;
+    etcd_guard::remove(&path.join(ETCD_MEMBER))?;
     durable_file::sync_directory(path)
 }
 

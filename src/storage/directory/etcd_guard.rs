@@ -1,24 +1,40 @@
-//! Keeps etcd from starting on a node's files. `member` is a regular file where etcd expects its
-//! directory.
+//! Keeps etcd from starting on a node's files, with a *guard* where etcd expects its directory.
 //!
-//! etcd ignores files that it does not know. Without this one, it would bootstrap an empty cluster
+//! ```text
+//!   member/snap/db                       text, which etcd refuses as an invalid database
+//!   member/wal/fenced-by-chainfire.wal   a log that etcd cannot open, in case `db` is deleted
+//! ```
+//!
+//! etcd ignores files that it does not know. Without the guard, it would bootstrap an empty cluster
 //! in a Chainfire data directory and report it ready, for example after an image is rolled back.
+//! The guard has etcd's paths because launchers such as RKE2 and k0s look for them to decide whether
+//! a member has joined.
+//!
+//! # Invariants
+//! - A guard appears and disappears by one rename, because etcd would start on an incomplete one.
+//! - The guard of release 0.4 is a regular file. It is kept, so that the node can roll back.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use crate::failpoint::crash_point;
 use crate::storage::names::ETCD_MEMBER;
 use crate::storage::{StorageError, durable_file};
 
+/// The name of a guard that is being created or removed.
+pub(super) const UNFINISHED: &str = "etcd-guard.tmp";
+const DATABASE: &str = "snap/db";
+const LOG: &str = "wal/fenced-by-chainfire.wal";
+/// It identifies a guard, so it must not change.
 const TEXT: &str = "This is a Chainfire data directory. This file keeps etcd from starting an \
     empty cluster in it.\n";
 
-/// Creates the file if it is missing. A failure is only logged: a node must start on a full disk.
+/// Creates the guard if it is missing. A failure is only logged: a node must start on a full disk.
 pub(super) fn place(data_dir: &Path) {
     let path = data_dir.join(ETCD_MEMBER);
-    if path.is_dir() {
+    if is_etcds(&path) {
         tracing::warn!(
             path = %path.display(),
             "etcd was started on this data directory, and whatever was written to it then is not \
@@ -30,23 +46,56 @@ pub(super) fn place(data_dir: &Path) {
     }
 }
 
+/// Creates a guard at `path`, unless there is one. Fails if etcd's files are there.
 pub(super) fn create(path: &Path) -> Result<(), StorageError> {
-    let written = File::create_new(path).and_then(|mut file| file.write_all(TEXT.as_bytes()));
-    match written {
-        Ok(()) => durable_file::sync_parent(path),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(source) => Err(StorageError::io("create", path, source)),
+    if is_guard(path) {
+        return Ok(());
     }
+    let unfinished = path.with_file_name(UNFINISHED);
+    for file in [DATABASE, LOG].map(|name| unfinished.join(name)) {
+        write(&file).map_err(|source| StorageError::io("create", &file, source))?;
+        durable_file::sync_parent(&file)?;
+        crash_point("etcd_guard.written");
+    }
+    durable_file::sync_directory(&unfinished)?;
+    fs::rename(&unfinished, path).map_err(|source| StorageError::io("create", path, source))?;
+    durable_file::sync_parent(path)
 }
 
-/// Returns whether the file exists. A directory of that name is etcd's.
-pub(super) fn exists(data_dir: &Path) -> bool {
-    data_dir.join(ETCD_MEMBER).is_file()
+fn write(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut file = File::create(path)?;
+    file.write_all(TEXT.as_bytes())?;
+    file.sync_all()
 }
 
-/// Removes the file, but never etcd's directory.
-pub(super) fn remove(data_dir: &Path) -> Result<(), StorageError> {
-    if exists(data_dir) { durable_file::remove(&data_dir.join(ETCD_MEMBER)) } else { Ok(()) }
+pub(super) fn is_guard(path: &Path) -> bool {
+    let database = path.join(DATABASE);
+    path.is_file()
+        || database.metadata().is_ok_and(|it| it.len() == TEXT.len() as u64)
+            && durable_file::read(&database).is_ok_and(|it| it.as_deref() == Some(TEXT.as_bytes()))
+}
+
+/// Returns whether `path` is a directory other than a guard.
+pub(super) fn is_etcds(path: &Path) -> bool {
+    path.is_dir() && !is_guard(path)
+}
+
+/// Removes the guard at `path`, but never etcd's files.
+pub(super) fn remove(path: &Path) -> Result<(), StorageError> {
+    let failed = |source| StorageError::io("remove", path, source);
+    let unfinished = path.with_file_name(UNFINISHED);
+    if unfinished.exists() {
+        fs::remove_dir_all(&unfinished).map_err(failed)?;
+    }
+    if path.is_file() {
+        durable_file::remove(path)?;
+    } else if is_guard(path) {
+        fs::rename(path, &unfinished).map_err(failed)?;
+        durable_file::sync_parent(path)?;
+        fs::remove_dir_all(&unfinished).map_err(failed)?;
+    }
+    Ok(())
 }
 
 /// Keeps etcd from replaying the files in its `--wal-dir`, for example over a restored database.

@@ -1,10 +1,10 @@
 //! The data directory during a takeover from etcd. All functions here block.
 //!
 //! ```text
-//!   member/        etcd's files; after the fence, a regular file that etcd refuses
+//!   member/        etcd's files; after the fence, a guard that etcd refuses
 //!   member.etcd/   etcd's files after the fence. They are never changed
 //!   takeover.tmp/  the converted state and the progress, recreated at each start
-//!   TAKEOVER       this member's step. It is ignored while `member` is a directory
+//!   TAKEOVER       this member's step. It is ignored while `member` is etcd's
 //! ```
 //!
 //! `TAKEOVER` is written before the fence, and is set to `Finished` before the node first runs. So
@@ -38,7 +38,8 @@ pub struct Takeover {
 
 /// Returns whether the directory has etcd's files where etcd looks for them.
 pub fn has_etcd_data(data_dir: &Path) -> bool {
-    ["snap", "wal"].iter().any(|name| data_dir.join(ETCD_MEMBER).join(name).exists())
+    let member = data_dir.join(ETCD_MEMBER);
+    etcd_guard::is_etcds(&member) && ["snap", "wal"].iter().any(|name| member.join(name).exists())
 }
 
 /// Returns whether the directory is being taken over, or was.
@@ -108,13 +109,12 @@ impl Takeover {
         write_step(&self.data_dir, step)?;
         crash_point("takeover.recorded");
         let (member, fenced) = (self.data_dir.join(ETCD_MEMBER), self.data_dir.join(ETCD_FENCED));
-        if member.is_dir() {
-            // Swap in a guard file, because etcd would start an empty cluster if `member` were
-            // missing.
+        if etcd_guard::is_etcds(&member) {
+            // Swap in a guard, because etcd would start an empty cluster if `member` were missing.
             etcd_guard::create(&fenced)?;
             crash_point("takeover.before_fence");
             if renameat_with(CWD, &member, CWD, &fenced, RenameFlags::EXCHANGE).is_err() {
-                durable_file::remove(&fenced)?;
+                etcd_guard::remove(&fenced)?;
                 fs::rename(&member, &fenced)
                     .map_err(|source| StorageError::io("rename", &member, source))?;
             }
@@ -181,7 +181,8 @@ pub fn check_names(data_dir: &Path) -> Result<(), StorageError> {
         return Err(StorageError::io("take over", data_dir, io::Error::other(reason)));
     }
     let taken = REMOVED.into_iter().find(|name| *name != TAKEOVER && data_dir.join(name).exists());
-    let Some(name) = taken.or(data_dir.join(ETCD_FENCED).is_dir().then_some(ETCD_FENCED)) else {
+    let has_fenced_files = etcd_guard::is_etcds(&data_dir.join(ETCD_FENCED));
+    let Some(name) = taken.or(has_fenced_files.then_some(ETCD_FENCED)) else {
         return Ok(());
     };
     Err(StorageError::io(
