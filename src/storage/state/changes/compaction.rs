@@ -129,6 +129,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let pages = keys.branch_pages + keys.leaf_pages + keys.overflow_pages;
     let average_bytes = (pages * keys.page_size as usize / keys.entries.max(1)) as u64;
     let resolution_bytes = core.measured_space().stored_bytes / COUNT_RESOLUTION_PARTS;
+    let stored = |value_bytes| stored_bytes(value_bytes, u64::from(keys.page_size));
     for version in &seen {
         let key = version.previous.map(encode_revision);
         let replaced = key.map(|key| tables.table(Table::History).peek(txn, &key)).transpose()?;
@@ -136,11 +137,9 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
         let is_live = |bytes: &&[u8]| {
             decode_history_record(bytes).is_ok_and(|record| record.version.live.is_some())
         };
-        let replaced =
-            replaced.flatten().filter(is_live).map_or(0, |bytes| stored_bytes(bytes.len()));
+        let replaced = replaced.flatten().filter(is_live).map_or(0, |bytes| stored(bytes.len()));
         let key_bytes = average_bytes.max(key_bytes_max(version.key.len(), keys.page_size));
-        let tombstone =
-            if version.is_tombstone { stored_bytes(version.bytes) + key_bytes } else { 0 };
+        let tombstone = if version.is_tombstone { stored(version.bytes) + key_bytes } else { 0 };
         count.add(version.revision, (replaced, tombstone), resolution_bytes);
         count.next = Revision::new(version.revision.main, version.revision.sub.saturating_add(1));
     }
@@ -150,16 +149,16 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
 
 /// The bytes of pages that a `history` record takes among others of its size. LMDB never splits a
 /// record between pages, and puts the value of one that exceeds half a page on overflow pages.
-fn stored_bytes(value_bytes: usize) -> u64 {
-    const PAGE: u64 = 4_096;
+fn stored_bytes(value_bytes: usize, page_bytes: u64) -> u64 {
     const PAGE_HEADER: u64 = 16;
     // The node's header, its key, and its offset in the page.
     const NODE: u64 = 8 + REVISION_BYTES as u64 + 2;
     let (inline, overflow_pages) = match value_bytes as u64 {
-        value if NODE + value <= (PAGE - PAGE_HEADER) / 2 => (value, 0),
-        value => (8, (PAGE_HEADER + value).div_ceil(PAGE)),
+        value if NODE + value <= (page_bytes - PAGE_HEADER) / 2 => (value, 0),
+        value => (8, (PAGE_HEADER + value).div_ceil(page_bytes)),
     };
-    overflow_pages * PAGE + PAGE / ((PAGE - PAGE_HEADER) / (NODE + inline).next_multiple_of(2))
+    overflow_pages * page_bytes
+        + page_bytes / ((page_bytes - PAGE_HEADER) / (NODE + inline).next_multiple_of(2))
 }
 
 /// Returns the most space that a key takes in the table `keys`. Pages are half full after a split,
@@ -237,7 +236,9 @@ fn remove_tombstone(
 mod tests {
     #[test]
     fn a_record_takes_its_share_of_a_page_and_its_overflow_pages() {
-        let sizes = [1_000, 2_018, 2_019, 4_081].map(super::stored_bytes);
+        let sizes = [1_000, 2_018, 2_019, 4_081].map(|bytes| super::stored_bytes(bytes, 4_096));
         assert_eq!(sizes, [4_096 / 3, 4_096 / 2, 4_096 + 30, 8_192 + 30]);
+        let sizes = [1_000, 4_081, 8_163].map(|bytes| super::stored_bytes(bytes, 16_384));
+        assert_eq!(sizes, [16_384 / 16, 16_384 / 3, 16_384 + 30]);
     }
 }
