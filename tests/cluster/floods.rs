@@ -106,6 +106,7 @@ async fn livez(address: SocketAddr) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn unauthenticated_floods_on_every_listener_block_no_client_and_no_audit_record() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.etcd = Some(free_address()));

@@ -317,6 +317,7 @@ async fn a_join_survives_a_slow_link_in_every_phase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: prlimit")]
 async fn a_join_survives_or_fails_with_the_reason_when_the_targets_disk_is_full_in_every_phase() {
     let mut fixture = JoinFixture::start(3).await;
     for phase in PHASES {

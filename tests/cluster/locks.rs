@@ -147,6 +147,7 @@ async fn holders_leaders_and_waiters_learn_that_their_key_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_deleted_key_kills_the_whole_tree() {
     let fixture = LockFixture::new();
     let mut holder = fixture.lock(&["--ttl", "600"], TREE);
@@ -157,6 +158,7 @@ async fn a_deleted_key_kills_the_whole_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_killed_holder_takes_the_whole_tree_with_it() {
     let fixture = LockFixture::new();
     let holder = fixture.lock(&["--ttl", "600"], TREE);
@@ -166,6 +168,7 @@ async fn a_killed_holder_takes_the_whole_tree_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_killed_guard_takes_the_whole_tree_with_it() {
     let fixture = LockFixture::new();
     let mut holder = fixture.lock(&["--ttl", "600"], &format!("echo $PPID >guard; {TREE}"));
@@ -177,6 +180,7 @@ async fn a_killed_guard_takes_the_whole_tree_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn the_tree_stops_and_continues_with_its_holder() {
     let fixture = LockFixture::new();
     let holder = fixture.lock(&["--ttl", "600"], TREE);
@@ -188,6 +192,7 @@ async fn the_tree_stops_and_continues_with_its_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_job_that_stays_suspended_at_a_terminal_is_killed_when_its_lease_expires() {
     let fixture = LockFixture::new();
     let mut terminal = fixture.lock_at_terminal("--ttl 3", TREE);
@@ -199,6 +204,7 @@ async fn a_job_that_stays_suspended_at_a_terminal_is_killed_when_its_lease_expir
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn at_a_terminal_a_revoked_lease_kills_the_whole_tree() {
     let fixture = LockFixture::new();
     let _terminal = fixture.lock_at_terminal("--ttl 600", TREE);
@@ -208,6 +214,7 @@ async fn at_a_terminal_a_revoked_lease_kills_the_whole_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: util-linux's script")]
 async fn a_prompt_reads_the_terminal_although_the_input_is_redirected() {
     let fixture = LockFixture::new();
     let script = "echo >asked; read -r word </dev/tty; echo $word >answer";
@@ -219,6 +226,7 @@ async fn a_prompt_reads_the_terminal_although_the_input_is_redirected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn ctrl_c_runs_a_trap_once_and_leaves_nothing() {
     let fixture = LockFixture::new();
     // Background processes of a script ignore SIGINT.
@@ -232,6 +240,7 @@ async fn ctrl_c_runs_a_trap_once_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_signal_is_forwarded_and_the_lock_is_held_until_the_trap_has_run() {
     for signal in [Signal::TERM, Signal::HUP] {
         let fixture = LockFixture::new();
@@ -248,6 +257,7 @@ async fn a_signal_is_forwarded_and_the_lock_is_held_until_the_trap_has_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn a_tree_that_ignores_the_signal_is_killed_after_the_grace_period() {
     let fixture = LockFixture::new();
     let mut holder = fixture.lock(&["--grace", "1"], &format!("trap '' TERM; {TREE}"));

@@ -4,6 +4,8 @@
 //! command, which would otherwise run concurrently with the next holder. Without a command, `lock`
 //! and `elect` hold the lock until they are interrupted.
 
+#[cfg(unix)]
+mod descendants;
 #[cfg(target_os = "linux")]
 pub(super) mod guard;
 #[cfg(target_os = "linux")]
@@ -180,11 +182,15 @@ async fn run_under(
     if let Some(holder) = tree::Process::own() {
         return job::Job::start(lock, &holder, command, environment)?.run(grace, signals).await;
     }
-    // Without `/proc`, the command's descendants cannot be found, so only the command is killed.
+    // Without `/proc`, there is no guard process and no grace period.
     let mut child = child::start(command, environment)?;
     tokio::select! {
         status = child.wait() => child::exit_result(status?),
         interrupted = until_interrupted(lock, signals) => {
+            #[cfg(unix)]
+            if let Some(id) = child.id() {
+                descendants::kill(id).await;
+            }
             child.kill().await?;
             interrupted?;
             child::exit_result(child.wait().await?)

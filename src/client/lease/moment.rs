@@ -4,28 +4,28 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::clock::since_boot;
+use crate::clock;
 
 /// How often a wait checks the clocks. Timers do not count a suspend, so this bounds the delay
 /// after one.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A reading of the monotonic clock and the boot clock. The one that has advanced more determines
-/// the elapsed time.
+/// A reading of the monotonic clock and of a clock that counts a suspend. The one that has advanced
+/// more determines the elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     monotonic: Instant,
-    since_boot: Option<Duration>,
+    with_suspend: Option<Duration>,
 }
 
 impl Moment {
     pub(super) fn now() -> Self {
-        Self { monotonic: Instant::now(), since_boot: since_boot() }
+        Self { monotonic: Instant::now(), with_suspend: time_with_suspend() }
     }
 
     /// Returns how much of `time` remains, counted from this moment.
     pub(super) fn left_of(self, time: Duration) -> Duration {
-        let both = since_boot().zip(self.since_boot);
+        let both = time_with_suspend().zip(self.with_suspend);
         let with_suspend = both.map(|(now, then)| now.saturating_sub(then)).unwrap_or_default();
         time.saturating_sub(self.monotonic.elapsed().max(with_suspend))
     }
@@ -41,14 +41,24 @@ impl Moment {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+/// Outside Linux, the standard library's only clock that is sure to count a suspend is the wall
+/// clock. If that is set forward, a lease counts as lost too early, which is the safe direction.
+fn time_with_suspend() -> Option<Duration> {
+    if cfg!(any(target_os = "linux", simulation)) {
+        clock::since_boot()
+    } else {
+        Some(clock::wall())
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 
     /// Tokio's paused clock simulates the monotonic clock during a suspend.
     #[tokio::test(start_paused = true)]
     async fn time_passes_while_the_monotonic_clock_is_paused() {
-        let (began, really) = (Moment::now(), crate::clock::monotonic());
+        let (began, really) = (Moment::now(), clock::monotonic());
         while !began.left_of(Duration::from_millis(50)).is_zero() {
             assert!(really.elapsed() < Duration::from_secs(60), "no time is counted");
             std::thread::yield_now();
