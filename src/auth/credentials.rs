@@ -188,9 +188,10 @@ impl Credentials {
             (None, None) => {}
             _ => return Err(CredentialsError::HalfSet),
         }
+        let home = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
         let configuration = variable("XDG_CONFIG_HOME")
             .map(PathBuf::from)
-            .or_else(|| variable("HOME").map(|home| PathBuf::from(home).join(".config")));
+            .or_else(|| variable(home).map(|home| PathBuf::from(home).join(".config")));
         let locations = [
             Some(Path::new(DATA_DIR).join(ROOT_CREDENTIALS_FILE)),
             configuration.map(|directory| directory.join("chainfire/credentials.toml")),

@@ -5,24 +5,29 @@
 //!
 //! systemd and Kubernetes provide secrets as root-owned, group-readable files with mode 0440. Such
 //! a file is accepted, because only root can have chosen its group.
+//!
+//! Windows has no modes, and its access control lists are neither set nor checked.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+#[cfg(unix)]
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
 use crate::bounded::{Bounded, is_too_long};
-use crate::entropy;
+use crate::{entropy, platform};
 
 /// Maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1_024;
 
 /// The permission bits of the group and of other users.
+#[cfg(unix)]
 const GROUP_AND_OTHERS: u32 = 0o077;
 
 /// The mode of a secret that root shares with a group.
+#[cfg(unix)]
 const ROOT_SHARED_MODE: u32 = 0o440;
 
 /// Why a key file cannot be used.
@@ -93,10 +98,7 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
 pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<String>, KeyFileError> {
     let failed = |source| KeyFileError::Io { action: "read", path: path.to_owned(), source };
     let file = File::open(path).map_err(failed)?;
-    let found = file.metadata().map_err(failed)?;
-    let mode = found.permissions().mode() & 0o7777;
-    let is_shared_by_root = mode == ROOT_SHARED_MODE && found.uid() == 0;
-    if mode & GROUP_AND_OTHERS != 0 && !is_shared_by_root {
+    if let Some(mode) = exposed_mode(&file.metadata().map_err(failed)?) {
         if exposed == IfExposed::Refuse {
             return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
         }
@@ -108,6 +110,19 @@ pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<Strin
         Err(error) if is_too_long(&error) => Err(too_long(path)),
         Err(error) => Err(failed(error)),
     }
+}
+
+/// Returns the mode of a file if it gives other users access.
+#[cfg(unix)]
+fn exposed_mode(found: &fs::Metadata) -> Option<u32> {
+    let mode = found.permissions().mode() & 0o7777;
+    let is_shared_by_root = mode == ROOT_SHARED_MODE && found.uid() == 0;
+    (mode & GROUP_AND_OTHERS != 0 && !is_shared_by_root).then_some(mode)
+}
+
+#[cfg(not(unix))]
+fn exposed_mode(_: &fs::Metadata) -> Option<u32> {
+    None
 }
 
 /// Rejects a text that would be too long to read back.
@@ -178,10 +193,10 @@ fn write_atomically(
     let temporary = PathBuf::from(temporary_name);
     let failed = |action, source| KeyFileError::Io { action, path: path.to_owned(), source };
     let write = || -> io::Result<()> {
-        // `create_new` does not follow symbolic links.
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        // Creating a new file does not follow symbolic links.
+        let mut file = platform::private_file_options().open(&temporary)?;
         // The process's umask may have removed permissions.
+        #[cfg(unix)]
         file.set_permissions(fs::Permissions::from_mode(0o600))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
@@ -199,9 +214,7 @@ fn write_atomically(
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    File::open(directory)
-        .and_then(|handle| handle.sync_all())
-        .map_err(|source| failed("sync", source))
+    platform::sync_directory(directory).map_err(|source| failed("sync", source))
 }
 
 #[cfg(test)]

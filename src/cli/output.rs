@@ -8,20 +8,16 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
-use std::os::fd::AsFd as _;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use tempfile::{Builder, TempDir};
 
 use super::failure::CommandError;
+use crate::platform;
 
 /// The file name that selects standard output.
 const STANDARD_OUTPUT: &str = "-";
-
-/// The mode of a new file: only its owner has access.
-const MODE: u32 = 0o600;
 
 /// The destination of a command's output.
 #[derive(Debug)]
@@ -94,7 +90,7 @@ impl Output {
             return Ok(None);
         }
         let opened = if self.path.as_os_str() == STANDARD_OUTPUT {
-            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+            platform::duplicate(io::stdout())
         } else {
             OpenOptions::new().write(true).open(&self.path)
         };
@@ -114,9 +110,8 @@ impl Output {
     pub(super) fn directory(&self) -> PathBuf {
         match self.path.parent() {
             _ if matches!(self.destination, Destination::Stream) => {
-                let create = || Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
                 // If it cannot be created, neither can a file, and that error is reported.
-                let private = self.private.get_or_init(create).as_ref();
+                let private = self.private.get_or_init(private_directory).as_ref();
                 private.map_or_else(|_| std::env::temp_dir(), |it| it.path().to_owned())
             }
             Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
@@ -153,7 +148,7 @@ impl Output {
                 return fs::remove_file(complete).map_err(failed);
             }
         }
-        File::open(self.directory()).and_then(|directory| directory.sync_all()).map_err(failed)
+        platform::sync_directory(&self.directory()).map_err(failed)
     }
 
     /// Returns whether the destination is a pipe, a device or standard output.
@@ -167,16 +162,25 @@ impl Output {
     }
 }
 
+fn private_directory() -> io::Result<TempDir> {
+    let builder = &mut Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+    builder.tempdir()
+}
+
 /// Opens a staging file for appending. A symbolic link at that path is not followed.
 pub(super) fn open_staged(path: &Path) -> io::Result<File> {
-    match OpenOptions::new().append(true).create_new(true).mode(MODE).open(path) {
+    // Windows cannot truncate a file that is open for appending. Its commands resume no output.
+    let append = cfg!(unix);
+    match platform::private_file_options().append(append).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         opened => return opened,
     }
     if !fs::symlink_metadata(path)?.is_file() {
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, "not a regular file; remove it"));
     }
-    OpenOptions::new().append(true).open(path)
+    OpenOptions::new().write(true).append(append).open(path)
 }
 
 #[cfg(test)]
@@ -202,7 +206,7 @@ mod tests {
         let output = Output::new(&path, false).unwrap();
         let late = Output::new(&path, false).unwrap();
         write(&output, "one").unwrap();
-        assert_eq!(mode(&path), MODE);
+        assert_eq!(mode(&path), 0o600);
         assert!(matches!(write(&late, "two"), Err(CommandError::Exists { .. })));
         assert!(matches!(Output::new(&path, false), Err(CommandError::Exists { .. })));
         assert_eq!(fs::read_to_string(&path).unwrap(), "one");

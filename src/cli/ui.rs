@@ -9,9 +9,7 @@
 //! written to a file that only its owner can read.
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,6 +27,7 @@ use crate::auth::signing_key::derive_bytes;
 use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Scope, hex};
 use crate::client::Client;
 use crate::clock;
+use crate::platform::private_file_options;
 use crate::types::access::{KeyLimits, ROOT};
 
 /// The maximum session lifetime.
@@ -179,7 +178,7 @@ fn write_page(path: &Path, link: &str) -> io::Result<()> {
         _ => {}
     }
     let link = link.replace('&', "&amp;").replace('"', "&quot;").replace('<', "&lt;");
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = private_file_options().open(path)?;
     writeln!(
         file,
         "<!doctype html><title>Chainfire</title><meta http-equiv=\"refresh\" \

@@ -30,6 +30,7 @@ const LAYERS: &[(u8, &[&str])] = &[
             "entropy",
             "failpoint",
             "input",
+            "platform",
             "runtime",
             "sha256",
             "wait",

@@ -9,7 +9,6 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek as _, SeekFrom, Write};
-use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -119,7 +118,7 @@ impl Input {
         let path = path.filter(|path| path != "-");
         let file = match &path {
             Some(path) => File::open(path),
-            None => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            None => crate::platform::duplicate(io::stdin()),
         };
         Ok(Self { file: file.map_err(|source| failed(path.clone(), source))?, path })
     }
