@@ -14,11 +14,10 @@ need() {
     local tool
     for tool in "$@"; do
         case "$tool" in
+        actionlint) cached from_conda "$tool" 1.7.12 ;;
         aws4) node_library aws4@1.13.2 ;;
         botocore) python_library botocore==1.44.8 ;;
-        cargo-deb) cached from_cargo "$tool" 3.8.0 ;;
         cargo-deny) cached from_conda_or_cargo "$tool" 0.19.0 ;;
-        cargo-sbom) cached from_cargo "$tool" 0.10.0 ;;
         coredns) cached from_conda "$tool" 1.8.4 ;;
         etcd) cached from_debian_suite etcd-server trixie ;;
         etcd-3.4) cached from_debian_suite etcd-server bookworm ;;
@@ -43,13 +42,16 @@ need() {
         pyyaml) python_library pyyaml==6.0.2 ;;
         requests-aws4auth) python_library requests-aws4auth==1.4.0 requests==2.34.2 ;;
         ruff) cached from_pypi "$tool" 0.17.8 ;;
+        # A toolchain with the standard libraries of macOS and Windows. It replaces cargo and rustc on PATH.
+        rust-cross) cached from_conda_rust "$tool" 1.96.0 aarch64-apple-darwin x86_64-pc-windows-msvc ;;
         seaweedfs) cached from_conda "$tool" 4.18 ;;
         smithy) node_library @smithy/signature-v4@5.7.5 @aws-crypto/sha256-js@5.2.0 ;;
         vault) cached from_conda "$tool" 2.0.1 ;;
+        zig) cached from_conda "$tool" 0.13.0 ;;
         # The pinned version is that of Debian 12.
         shellcheck) if has micromamba; then cached from_conda "$tool" 0.9.0; else system_program "$tool" "$tool"; fi ;;
-        buildah | chromium | curl | git | mount | openssl | zstd) system_program "$tool" "$tool" ;;
-        cc | c++ | dpkg-shlibdeps) system_program "$tool" build-essential ;;
+        buildah | chromium | curl | gh | git | mmdebstrap | mount | openssl | zstd) system_program "$tool" "$tool" ;;
+        cc | c++ | readelf) system_program "$tool" build-essential ;;
         dig) system_program dig bind9-dnsutils ;;
         fsfreeze | nsenter | setpriv | unshare) system_program "$tool" util-linux ;;
         ip | tc) system_program "$tool" iproute2 ;;
@@ -196,23 +198,42 @@ from_conda_kubernetes() {
     create_conda_environment "$3" "kubernetes-server==$2" "kubernetes-node==$2"
 }
 
+# from_conda_rust NAME VERSION PREFIX TARGET...: uses this machine's C compiler.
+from_conda_rust() {
+    local targets=("$(uname -m)-unknown-linux-gnu" "${@:4}") packages
+    packages=(rust "${targets[@]/#/rust-std-}")
+    create_conda_environment "$3" --no-deps "${packages[@]/%/==$2}"
+}
+
 # create_conda_environment PREFIX PACKAGE...: one at a time, because all share micromamba's package cache.
 create_conda_environment() {
     has micromamba || cannot_install "$2" "it comes from conda-forge, so put micromamba on PATH" || return
     flock "$cache/conda.lock" micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$@"
 }
 
-# from_debian_suite PACKAGE SUITE PREFIX: unpacks the package without installing it. The suite's package lists
-# are separate from the machine's, and come from the same mirror.
-from_debian_suite() (
-    local state="$cache/apt-$2" mirror
+# from_debian_suite PACKAGE SUITE PREFIX
+from_debian_suite() {
+    unpack_debian "$2" "$(dpkg --print-architecture)" "$3/root" "$1" && ln -s root/usr/bin "$3/bin"
+}
+
+debian_mirror() {
+    sed -sn 's/^URIs: *//p; s/^deb \(\[[^]]*\] \)\?\([^ ]*\) .*/\2/p' \
+        /etc/apt/sources.list.d/debian.sources /etc/apt/sources.list 2>/dev/null | head -n 1 || true
+}
+
+# unpack_debian SUITE ARCHITECTURE ROOT PACKAGE...: unpacks the packages without installing them. The suite's
+# package lists are separate from the machine's, and come from the same mirror.
+unpack_debian() (
+    local state="$cache/apt-$1-$2" package
     mkdir -p "$state/lists/partial" "$3" && cd "$3" && exec 8>"$state/lock" && flock 8 || exit
-    mirror="$(sed -sn 's/^URIs: *//p; s/^deb \(\[[^]]*\] \)\?\([^ ]*\) .*/\2/p' \
-        /etc/apt/sources.list.d/debian.sources /etc/apt/sources.list 2>/dev/null | head -n 1 || true)"
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $2 main" >"$state/sources.list"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $(debian_mirror) $1 main" >"$state/sources.list"
     local apt=(apt-get -qq -o "Dir::Etc::sourcelist=$state/sources.list" -o Dir::Etc::sourceparts=-
-        -o "Dir::State::Lists=$state/lists" -o "Dir::Cache=$state" -o APT::Sandbox::User=root)
-    "${apt[@]}" update && "${apt[@]}" download "$1" && dpkg -x ./*.deb root && rm ./*.deb && ln -s root/usr/bin bin
+        -o "Dir::State::Lists=$state/lists" -o "Dir::Cache=$state" -o APT::Sandbox::User=root
+        -o "APT::Architecture=$2" -o "APT::Architectures=$2" -o Dir::State::status=/dev/null)
+    "${apt[@]}" update && "${apt[@]}" download "${@:4}" || exit
+    for package in ./*.deb; do
+        dpkg -x "$package" . && rm "$package" || exit
+    done
 )
 
 # from_cargo CRATE VERSION PREFIX
