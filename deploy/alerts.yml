@@ -255,9 +255,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The archive has a new gap, in which no point can be restored.
-          action: Run "chainfire snapshot list URL" to see the gap. The log of {{ $labels.instance }} gives the cause.
+          summary: The archive has a new gap, or has lost objects.
+          action: Run "chainfire doctor" to see what is lost. The log of {{ $labels.instance }} gives the cause.
           runbook: docs/operations/alerts.md#chainfirearchivegap
+
+      - alert: ChainfireArchiveForked
+        expr: increase(chainfire_archive_forks_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Another cluster has written to the archive, so this one continues in a new directory.
+          action: Find and stop the copy of a member. "chainfire doctor" names the new directory.
+          runbook: docs/operations/alerts.md#chainfirearchiveforked
 
       - alert: ChainfireDamageFound
         expr: increase(chainfire_damage_found_total[1h]) > 0

@@ -528,6 +528,23 @@ tests:
               runbook: docs/operations/alerts.md#chainfirearchivebehind
       - {eval_time: 19m, alertname: ChainfireArchiveBehind, exp_alerts: []}
 
+  - name: an archive that another cluster writes to
+    interval: 1m
+    input_series:
+      - series: chainfire_archive_forks_total{job="chainfire", instance="a"}
+        values: 0x10 1x70
+    alert_rule_test:
+      - {eval_time: 10m, alertname: ChainfireArchiveForked, exp_alerts: []}
+      - eval_time: 12m
+        alertname: ChainfireArchiveForked
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a}
+            exp_annotations:
+              summary: Another cluster has written to the archive, so this one continues in a new directory.
+              action: Find and stop the copy of a member. "chainfire doctor" names the new directory.
+              runbook: docs/operations/alerts.md#chainfirearchiveforked
+      - {eval_time: 75m, alertname: ChainfireArchiveForked, exp_alerts: []}
+
   - name: an archive that continues after a gap
     interval: 1m
     input_series:
@@ -542,7 +559,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
-              summary: The archive has a new gap, in which no point can be restored.
-              action: Run "chainfire snapshot list URL" to see the gap. The log of a gives the cause.
+              summary: The archive has a new gap, or has lost objects.
+              action: Run "chainfire doctor" to see what is lost. The log of a gives the cause.
               runbook: docs/operations/alerts.md#chainfirearchivegap
       - {eval_time: 75m, alertname: ChainfireArchiveGap, exp_alerts: []}

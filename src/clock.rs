@@ -18,6 +18,11 @@ pub fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
+/// Returns [`wall`] in milliseconds.
+pub fn wall_ms() -> u64 {
+    u64::try_from(wall().as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Returns the time since boot (`CLOCK_BOOTTIME`), with a resolution of 10 ms. Unlike
 /// [`monotonic`], it includes the time spent in suspend. Returns `None` except on Linux with
 /// `/proc` mounted.

@@ -77,14 +77,22 @@ impl Health {
         None
     }
 
-    /// Returns the store's log index and revision at a given time, if this member still has a
-    /// record of it.
-    #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
-    pub fn point_at(&self, time_ms: u64, current_revision: u64) -> Option<Point> {
+    /// Returns what this member has recently found wrong with the archive.
+    pub fn archive_incidents(&self) -> Vec<String> {
         #[cfg(feature = "archive")]
-        return self.archive.recent.lock().at(time_ms, current_revision);
+        return self.archive.incidents();
         #[cfg(not(feature = "archive"))]
-        None
+        Vec::new()
+    }
+
+    /// Asks for a snapshot in the archive, once for each ticket. Returns its point when it is there.
+    #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
+    pub fn archive_snapshot(&self, ticket: u64) -> Result<Option<Point>, String> {
+        #[cfg(feature = "archive")]
+        if self.archive().is_some() {
+            return self.archive.request_snapshot(ticket);
+        }
+        Err("the leader has no archive; set backup.archive on every member".to_owned())
     }
 
     pub(super) fn started(&self, actor: &'static str) {

@@ -13,6 +13,9 @@ pub struct ArchiveConfig {
     /// Archives the log and snapshots at `s3://BUCKET/PREFIX` or `file:///DIRECTORY`. Set the same
     /// URL on every member.
     pub archive: Option<ArchiveUrl>,
+    /// The minimum time between two uploads of new writes. A longer one costs fewer requests, and
+    /// loses more writes with the cluster.
+    pub archive_interval_ms: u64,
     /// How far back the archive stays restorable; 0 deletes nothing.
     pub archive_keep_s: u64,
     /// Encrypts and authenticates the archive with the cluster key.
@@ -21,7 +24,12 @@ pub struct ArchiveConfig {
 
 impl Default for ArchiveConfig {
     fn default() -> Self {
-        Self { archive: None, archive_keep_s: 7 * 86_400, archive_seal: true }
+        Self {
+            archive: None,
+            archive_interval_ms: 2_000,
+            archive_keep_s: 7 * 86_400,
+            archive_seal: true,
+        }
     }
 }
 

@@ -83,6 +83,7 @@ struct BackupSection {
     seal: bool,
     // These belong to `ArchiveConfig`.
     archive: serde::de::IgnoredAny,
+    archive_interval_ms: serde::de::IgnoredAny,
     archive_keep_s: serde::de::IgnoredAny,
     archive_seal: serde::de::IgnoredAny,
 }
@@ -96,6 +97,7 @@ impl From<BackupSection> for BackupConfig {
             command,
             seal,
             archive: _,
+            archive_interval_ms: _,
             archive_keep_s: _,
             archive_seal: _,
         }: BackupSection,

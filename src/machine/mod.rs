@@ -48,6 +48,7 @@ mod signature;
 mod sorted;
 mod staged_delete;
 mod store_records;
+pub mod times;
 mod txn;
 mod validate;
 mod view;

@@ -53,16 +53,44 @@ impl Session {
         Ok(self.backend.raft.pending_moves().await)
     }
 
-    /// Returns the store's position at a given time, if this node has recorded it.
+    /// Returns the revision that the store had at a time. `now_ms` is the caller's clock.
+    pub async fn revision_at(
+        &self,
+        time_ms: u64,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<Point, RequestError> {
+        self.permit(None, Action::Status)?;
+        self.backend.raft.read_barrier(deadline).await?;
+        let found = self.backend.raft.times().at(time_ms, now_ms);
+        found.map_err(|error| RequestError::Refused { reason: error.to_string() })
+    }
+
+    /// Like [`revision_at`](Self::revision_at), for clients of release 0.4.
     pub async fn point_at(
         &self,
         time_ms: u64,
         deadline: Instant,
     ) -> Result<Option<Point>, RequestError> {
-        self.permit(None, Action::Status)?;
-        self.backend.raft.read_barrier(deadline).await?;
-        let revision = self.backend.raft.applied().borrow().revision;
-        Ok(self.backend.health.point_at(time_ms, revision))
+        match self.revision_at(time_ms, u64::MAX, deadline).await {
+            Err(RequestError::Refused { .. }) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Asks for a snapshot in the archive, once for each ticket. Returns its point when it is there.
+    pub fn archive_snapshot(&self, ticket: u64) -> Result<Option<Point>, RequestError> {
+        self.check_permission(Action::Snapshot)?;
+        let outcome = match self.backend.raft.is_leader() {
+            true => self.backend.health.archive_snapshot(ticket),
+            false => Err("the leader has changed; run the command again".to_owned()),
+        };
+        let outcome = outcome.map_err(|reason| RequestError::Refused { reason });
+        // The caller polls, so only the last call is audited.
+        if !matches!(outcome, Ok(None)) {
+            self.permit(None, Action::Snapshot)?.settle(&outcome, |_| 0);
+        }
+        outcome
     }
 
     /// Returns the conditions of the store.
@@ -72,6 +100,7 @@ impl Session {
         Ok(Conditions {
             is_read_only: registry.etcd.is_read_only,
             archive: self.backend.health.archive(),
+            archive_incidents: self.backend.health.archive_incidents(),
             space_limits: self.backend.raft.space_limits(),
             directories: self.backend.directories.clone(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),

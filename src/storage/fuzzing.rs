@@ -17,6 +17,7 @@ use super::layout::members::{decode_member, encode_member};
 use super::layout::meta::{LAYOUT_VERSION, StateMeta, decode_meta, encode_meta};
 use super::layout::responses::{decode_response, encode_response};
 use super::layout::sessions::{decode_session, encode_session};
+use super::layout::times::{decode_times, encode_times};
 use super::layout::{LayoutError, Table, access, leases, meta, node_registry, signatures};
 use super::pages::{PageCursor, PageFile};
 use super::snapshot::format::{CHUNK_HEADER_BYTES, ChunkHeader, DIGEST_BYTES};
@@ -70,6 +71,7 @@ pub fn state_records(bytes: &[u8]) {
     }
     try_raw_and_sealed(bytes, |bytes| {
         assert_round_trip(bytes, decode_meta, encode_meta);
+        assert_round_trip(bytes, decode_times, encode_times);
         assert_round_trip(bytes, decode_session, encode_session);
         assert_round_trip(bytes, decode_member, encode_member);
         assert_round_trip(bytes, decode_response, encode_response);

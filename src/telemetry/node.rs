@@ -69,9 +69,15 @@ impl NodeMetrics {
         );
         set(&c::ARCHIVE_FAILING, status.map(|it| it.error.is_some().into()));
         self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(0);
+        self.registry().counter(&c::ARCHIVE_FORKS, Vec::new()).increment(0);
     }
 
-    /// Counts a gap after which the archive has resumed.
+    /// Counts a move to a new archive directory, away from another history.
+    pub fn archive_fork(&self) {
+        self.registry().counter(&c::ARCHIVE_FORKS, Vec::new()).increment(1);
+    }
+
+    /// Counts a gap or a loss in the archive.
     pub fn archive_gap(&self) {
         self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(1);
     }

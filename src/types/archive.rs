@@ -26,7 +26,7 @@ pub struct ArchiveStatus {
     pub url: String,
     /// The newest restorable intervals, in order. There is a gap between any two of them.
     pub ranges: Vec<Restorable>,
-    /// The age of the oldest change of keys that cannot be restored; 0 if there is none.
+    /// The age of the oldest change of keys that cannot be restored, less the upload interval.
     pub lag_seconds: u64,
     /// Why the last attempt failed.
     pub error: Option<String>,

@@ -25,6 +25,9 @@ pub struct Conditions {
     /// Set under `chainfire etcd`, for the commands that go back to etcd.
     #[serde(deserialize_with = "empty_if_absent")]
     pub directories: Option<Directories>,
+    /// What this member has found wrong with the archive in the last hour, even if it is mended.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub archive_incidents: Vec<String>,
 }
 
 /// The absolute paths of a member's `--data-dir` and `--wal-dir`.

@@ -38,6 +38,7 @@ class ArchivedCluster(EtcdCluster):
         Path("node.toml").write_text(f'[backup]\narchive = "{self.url}"\n{settings}')
         for member in self.add(names):
             member.flags["chainfire_config"] = "node.toml"
+            self.proxy.serve_on(member.host)
         self.start()
         shutil.copy(self.members[0].data / "cluster-key.toml", ".")
         self.wait_archived()

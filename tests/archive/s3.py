@@ -7,20 +7,23 @@ import http.client
 import http.server
 import json
 import os
+import socket
 import ssl
 import threading
 import time
 
-from tests.harness.network import BRIDGE_ADDRESS
-from tests.harness.process import run, spawn
+from tests.harness.checks import expect
+from tests.harness.network import CLONE_NEWNET
+from tests.harness.process import LIBC, run, spawn
 
 PORT, KEY, SECRET = 8333, "archivekey", "archivesecret"
 
 
-def request(method, path):
+def request(method, path, body=""):
     """`path` may have curl's ranges, such as [1-9]."""
-    signature = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}", "-H", f"x-amz-content-sha256: {hashlib.sha256().hexdigest()}"]
-    return run("curl", "-sS", "--fail", "-X", method, "-H", "Content-Length: 0", *signature, f"http://127.0.0.1:{PORT}/{path}")
+    signature = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}", "-H", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}"]
+    content = ["-H", "Content-Type: text/plain", "--data-raw", body] if body else ["-H", "Content-Length: 0"]
+    return run("curl", "-sS", "--fail", "-X", method, *content, *signature, f"http://127.0.0.1:{PORT}/{path}")
 
 
 def start_server(directory):
@@ -40,15 +43,32 @@ class Proxy(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
     def __init__(self, certificate=None):
-        super().__init__((BRIDGE_ADDRESS, 0), Handler)
+        super().__init__(("127.0.0.1", 0), Handler)
         self.fault, self.uploads, self.tokens = lambda: None, [], []
+        # Whether the conditions of uploads are "kept", "refused" or "ignored".
+        self.conditions, self.wrap = "kept", lambda listener: listener
         if certificate:
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             tls.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.url = f"{'https' if certificate else 'http'}://{BRIDGE_ADDRESS}:{self.server_port}"
+            self.wrap = lambda listener: tls.wrap_socket(listener, server_side=True)
+            self.socket = self.wrap(self.socket)
+        self.url = f"{'https' if certificate else 'http'}://127.0.0.1:{self.server_port}"
         os.environ.update(AWS_ENDPOINT_URL=self.url, AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def serve_on(self, host):
+        """Listen on that host's loopback address too."""
+        with open("/proc/thread-self/ns/net") as ours, open(host.namespace) as theirs:
+            expect(LIBC.setns(theirs.fileno(), CLONE_NEWNET) == 0, "setns failed")
+            listener = self.wrap(socket.create_server(("127.0.0.1", self.server_port)))
+            expect(LIBC.setns(ours.fileno(), CLONE_NEWNET) == 0, "setns failed")
+
+        def accept():
+            while True:
+                with contextlib.suppress(OSError):
+                    self.process_request(*listener.accept())
+
+        threading.Thread(target=accept, daemon=True).start()
 
     def server_bind(self):
         """Without the base class's name lookup."""
@@ -69,6 +89,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return self.respond(200, self.assume_role(self.path + body.decode()))
         if fault == "slow down":
             return self.respond(503, b"<Error><Code>SlowDown</Code></Error>")
+        if self.server.conditions != "kept" and any(it in self.headers for it in ("If-Match", "If-None-Match")):
+            if self.server.conditions == "refused":
+                return self.respond(501, b"<Error><Code>NotImplemented</Code></Error>")
+            request("PUT", self.path[1:], body.decode())
+            return self.respond(200, b"", [("ETag", '"ignored"')])
         self.close_connection = fault is not None
         if fault == "away":
             return None

@@ -188,7 +188,7 @@ def bad_objects(cluster):
 
 
 def times(cluster):
-    """A restore by time is exact after a restart during an outage, and refuses a time that a clock has passed twice."""
+    """A restore by time is exact after a restart during an outage, and after a short jump of the clock."""
     client = cluster.begin("a")
     (member,) = cluster.members
     run("cc", "-shared", "-fPIC", "-o", "clock.so", ROOT / "tests/torture/shim/clock.c", "-ldl")
@@ -201,7 +201,7 @@ def times(cluster):
         revision = client.call("Put", key=b"key")["header"]["revision"]
         time.sleep(pause_s)
         moment = f"--to-time={now()}"
-        time.sleep(0.01)
+        time.sleep(pause_s)
         return moment, revision
 
     cluster.proxy.fault = lambda: "away"
@@ -210,15 +210,17 @@ def times(cluster):
     cluster.proxy.fault = lambda: None
     cluster.wait_archived()
     client = client_of(member)
-    exact.append(put())
-    put(clock_ahead_s=600, pause_s=0.5)
-    ambiguous, _ = put(pause_s=1.5)
+    exact += [put(pause_s=1), put(clock_ahead_s=600, pause_s=1), put()]
     put()
     cluster.wait_archived()
     for moment, revision in exact:
         printed = cluster.restore(KEY, moment)
         expect(f"reached revision {revision} at" in printed, f"not revision {revision}: {printed}")
-    refused(cluster.restore, KEY, ambiguous, saying=f"clock jumped after revision {exact[-1][1]};")
+    # Nothing shows which clock is right while it stays behind.
+    ambiguous, _ = put(clock_ahead_s=-600, pause_s=0.5)
+    put(clock_ahead_s=-600)
+    cluster.wait_archived()
+    refused(cluster.restore, KEY, ambiguous, saying="clock jumped after revision")
 
 
 def undo_after_lag(cluster):
@@ -332,8 +334,9 @@ def other_history(cluster):
 def web_identity(cluster):
     """With a private CA, and credentials that expire."""
     certificate("ca")
-    certificate("s3", f"IP:{BRIDGE_ADDRESS}", ca="ca")
+    certificate("s3", "IP:127.0.0.1", ca="ca")
     proxy, token = s3.Proxy("s3"), Path("token")
+    cluster.proxy = proxy
     token.write_text("first-token")
     listing = (run, cluster.chainfire, "snapshot", "list", cluster.url)
     refused(*listing, saying="AWS_CA_BUNDLE")

@@ -19,6 +19,7 @@ mod sessions;
 mod signatures;
 mod storage_errors;
 mod store_records;
+mod times;
 mod txns;
 
 use chainfire::machine::{StoredResponse, range};

@@ -74,6 +74,23 @@ fn an_archive_of_0_4_is_restored_and_continued_across_the_upgrade() {
 }
 
 #[test]
+fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
+    let site = UnpackedFixture::unpack("9422d78-archived");
+    let url = format!("file://{}", site.path("archive").display());
+    let end = site.run('a', &format!("snapshot list {url}"))["ranges"][0]["to"].take();
+    let since_1970 = std::time::Duration::from_millis(end["time_ms"].as_u64().expect("a time") - 1);
+    let time = humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since_1970);
+    let line =
+        format!("snapshot status {url} --cluster-key keys/cluster-key.toml --to-time {time}");
+    let output = site.attempt('a', "none", &line);
+    let (error, expected) = (
+        String::from_utf8_lossy(&output.stderr),
+        format!("and revision {}, and writes from before", end["revision"]),
+    );
+    assert!(!output.status.success() && error.contains(&expected), "{error}");
+}
+
+#[test]
 fn saving_from_an_old_directory_leaves_it_unchanged() {
     for fixture in ["8844516-killed", "9167f3d-killed", "98a12fe-killed", "9422d78-killed"] {
         let mut site = UnpackedFixture::unpack(fixture);

@@ -5,21 +5,23 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Archiver, Failure};
-use crate::entropy;
-use crate::rpc::peer::ForwardedWrite;
-use crate::storage::archive::{Archive, ArchiveError, LogName, LogObject, Name, OBJECT_BYTES};
+use super::history::{Compared, OTHER_HISTORY};
+use super::{Archiver, Backoff, Failure, TICK};
+use crate::storage::archive::times::{has_commands, time_of};
+use crate::storage::archive::{
+    Archive, ArchiveError, Catalog, Claim, LogName, LogObject, Name, OBJECT_BYTES, TimelineMark,
+};
 use crate::types::archive::Point;
 use crate::types::entry_commands::commands_of;
-use crate::types::{LogCommand, LogEntry, LogEntryPayload, LogOperation, Operation, StoreId};
+use crate::types::{LogCommand, LogEntry, LogEntryPayload, Operation};
 
-const OTHER_HISTORY: &str = "the archive belongs to another history";
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-const TICK: Duration = Duration::from_millis(100);
+/// How often an idle leader checks that it is still the writer.
+const CLAIM_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The minimum interval between two uploads that are not full. Even with a failover, less than 10 s
-/// of writes can be lost.
-const UPLOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the leader looks for another history anyway. Release 0.4 writes without a claim.
+const HISTORY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How often a follower lists the archive while it has revisions that are not archived.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,9 +29,6 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a follower lists the archive while only entries without a revision are missing from
 /// it. The leader may not upload those for a long time.
 const IDLE_FOLLOW_INTERVAL: Duration = Duration::from_secs(300);
-
-/// How long the leader may take to confirm that it has every committed entry.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size added to each entry besides its commands. It bounds the number of entries in an object.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
@@ -43,101 +42,148 @@ struct Batch {
     has_write: bool,
 }
 
+/// What outlasts one attempt to upload.
+#[derive(Default)]
+struct Uploads {
+    compared: Compared,
+    backoff: Backoff,
+    /// When the last successful upload began.
+    last: Option<Instant>,
+}
+
 impl Archiver {
     pub(super) async fn archive_log(&self, archive: &Archive) {
-        let mut due = Instant::now();
+        let (mut uploads, mut due) = (Uploads::default(), Instant::now());
         loop {
-            let outcome = if self.uploads() {
-                self.lead(archive).await
+            let is_leader = self.uploads();
+            let outcome = if is_leader {
+                self.lead(archive, &mut uploads).await
             } else {
+                uploads.compared = Compared::default();
+                self.record().progress.lock().claim = None;
                 self.follow(archive, &mut due).await
             };
-            self.record_outcome(|it| &mut it.log_error, outcome).await;
+            let pause = uploads.backoff.after(outcome.is_ok(), RETRY_PAUSE_MAX);
+            self.record_outcome(|it| &mut it.log_error, outcome);
+            self.pause(is_leader, pause.max(TICK)).await;
         }
     }
 
     async fn follow(&self, archive: &Archive, due: &mut Instant) -> Result<(), Failure> {
         let is_behind = |tail: LogName| {
-            tail.last < self.applied_index()
-                && (tail.point.revision < self.handles.raft.applied_revision()
-                    || Instant::now() >= *due)
+            let overdue = self.record().marks.lock().overdue(tail.point.revision, Instant::now());
+            tail.last < self.applied_index() && (!overdue.is_zero() || Instant::now() >= *due)
         };
         if self.tail().is_none_or(is_behind) {
-            self.find_end(archive).await?;
+            let start = self.listing_start(None);
+            let mut end = archive.catalog_from(start, false).await?;
+            if end.logs.is_empty() {
+                end = archive.catalog_from(start, true).await?;
+            }
+            self.continue_from(&end);
             *due = Instant::now() + IDLE_FOLLOW_INTERVAL;
         }
         let _elapsed =
             tokio::time::timeout(FOLLOW_INTERVAL, self.handles.raft.leadership().until(true)).await;
-        sleep(TICK).await;
         Ok(())
     }
 
-    /// Finds the end of the archive. Returns its last object, if the local log continues it.
-    async fn find_end(&self, archive: &Archive) -> Result<Option<Name>, Failure> {
-        let (applied, purged, known) =
-            (self.applied_index(), self.raft.purged_index().unwrap_or(0), self.tail());
-        let from = known.map_or(purged, |tail| tail.last.max(purged));
-        let mut catalog = archive.catalog_from(from, false).await?;
-        if catalog.logs.is_empty() {
-            catalog = archive.catalog_from(from, true).await?;
-        }
-        let progress = &mut self.record().progress.lock();
-        catalog.logs.iter().for_each(|(log, bytes)| progress.add(*log, *bytes));
-        let (end, last) = match (catalog.logs.last(), catalog.snapshots.last()) {
-            (Some((log, _)), _) => (Some(Name::Log(*log)), log.last),
-            (None, Some(point)) => {
-                progress.add(after(*point), 0);
-                (Some(Name::Snapshot(*point)), point.index)
-            }
-            (None, None) => (None, applied),
-        };
-        self.raft.hold_log_after(last);
-        Ok(end)
+    /// Returns the index from which to list the archive's end: `known`, or else the tail. Objects
+    /// before the local log are of no use.
+    pub(super) fn listing_start(&self, known: Option<u64>) -> u64 {
+        known.or(self.tail().map(|tail| tail.last)).max(self.raft.purged_index()).unwrap_or(0)
     }
 
-    /// Uploads until this member stops leading.
-    async fn lead(&self, archive: &Archive) -> Result<(), Failure> {
-        let mut tail = self.resume(archive).await?;
-        let (mut batch, mut due) = (Batch::default(), Instant::now());
-        while self.uploads() {
+    /// Moves the tail to the end of a listing.
+    pub(super) fn continue_from(&self, end: &Catalog) {
+        let snapshot = end.snapshots.last().filter(|_| end.logs.is_empty());
+        for (log, bytes) in end.logs.iter().copied().chain(snapshot.map(|it| (after(*it), 0))) {
+            self.record().progress.lock().add(log, bytes);
+        }
+        self.hold_log();
+    }
+
+    /// Retains the entries that are not archived, and the one before them to compare histories.
+    fn hold_log(&self) {
+        let archived = self.continuable_tail().map_or(self.applied_index(), |tail| tail.last);
+        self.raft.hold_log_after(archived.saturating_sub(1));
+    }
+
+    /// Uploads until the archive's end must be checked again.
+    async fn lead(&self, archive: &Archive, uploads: &mut Uploads) -> Result<(), Failure> {
+        let Some(claim) = self.become_writer(archive, &mut uploads.compared).await? else {
+            return Ok(());
+        };
+        let applied = self.applied_index();
+        let start = LogName { first: applied + 1, last: applied, point: Point::default() };
+        let mut tail = self.continuable_tail().filter(|it| it.last <= applied).unwrap_or(start);
+        self.record().progress.lock().tail = Some(tail);
+        let (mut batch, began, mut confirmed) = (Batch::default(), Instant::now(), Instant::now());
+        while self.is_writer() && began.elapsed() < HISTORY_CHECK_INTERVAL {
             self.fill(&mut batch, tail).await?;
-            if batch.bytes >= OBJECT_BYTES || batch.has_write && Instant::now() >= due {
-                due = Instant::now() + UPLOAD_INTERVAL;
-                tail = self.upload(archive, tail, mem::take(&mut batch)).await?;
+            let has_waited = uploads.last.is_none_or(|at| at.elapsed() >= self.upload_interval());
+            let is_due = batch.bytes >= OBJECT_BYTES || batch.has_write && has_waited;
+            if is_due || confirmed.elapsed() >= CLAIM_CHECK_INTERVAL {
+                confirmed = Instant::now();
+                if self.held_claim(archive).await?.is_none() {
+                    break;
+                }
+            }
+            if is_due {
+                let Some(name) = self.upload(archive, claim, tail, mem::take(&mut batch)).await?
+                else {
+                    break;
+                };
+                uploads.compared.own.insert(Name::Log(name));
+                (tail, uploads.last) = (name, Some(confirmed));
             } else {
                 sleep(TICK).await;
             }
             if !batch.has_write {
-                self.record_outcome(|it| &mut it.log_error, Ok(())).await;
+                uploads.backoff = Backoff::default();
+                self.record_outcome(|it| &mut it.log_error, Ok(()));
             }
         }
         Ok(())
+    }
+
+    /// Returns whether this member leads, and has the claim as far as it knows.
+    pub(super) fn is_writer(&self) -> bool {
+        self.uploads() && self.record().progress.lock().claim.is_some()
     }
 
     /// Uploads every applied write, if this member's log continues the archive.
     pub(super) async fn flush(&self, archive: &Archive) -> Result<(), Failure> {
         self.raft.trust().check_serves()?;
         self.mark();
-        let end = self.find_end(archive).await?;
-        let mut tail = end.and(self.tail()).ok_or("the log does not continue the archive")?;
-        if let Some(Name::Log(log)) = end
-            && self.differs(archive, log).await?
-        {
-            return Err(OTHER_HISTORY.into());
-        }
+        let (mut claim, mut compared) = (self.held_claim(archive).await?, Compared::default());
         loop {
+            let end = archive.catalog_from(self.listing_start(None), true).await?;
+            match self.find_foreign(archive, &end, &mut compared).await? {
+                // This member is behind the one that wrote it.
+                Some(name) if name.index() > self.applied_index() => return Ok(()),
+                Some(_) => return Err(OTHER_HISTORY.into()),
+                None => self.continue_from(&end),
+            }
+            let tail = self.continuable_tail().ok_or("the log does not continue the archive")?;
             let mut batch = Batch::default();
             self.fill(&mut batch, tail).await?;
-            if !batch.has_write && batch.bytes < OBJECT_BYTES {
-                return Ok(());
+            let is_last = batch.bytes < OBJECT_BYTES;
+            match claim {
+                _ if is_last && !batch.has_write => return Ok(()),
+                None => claim = archive.claim().await?,
+                Some(held) => match self.upload(archive, held, tail, batch).await? {
+                    Some(_) if is_last => return Ok(()),
+                    Some(name) => compared.own.extend([Name::Log(name)]),
+                    None => claim = None,
+                },
             }
-            tail = self.upload(archive, tail, batch).await?;
         }
     }
 
     /// Reads entries until the batch is full, or reaches the last mark.
     async fn fill(&self, batch: &mut Batch, tail: LogName) -> Result<(), Failure> {
-        let marked = self.record().timeline.lock().last().map_or(0, |point| point.index);
+        let marked = self.record().marks.lock().last().map_or(0, |point| point.index);
         while let next = tail.last + batch.entries.len() as u64 + 1
             && next <= marked
             && batch.bytes < OBJECT_BYTES
@@ -151,73 +197,37 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns the log position that the next upload continues from.
-    async fn resume(&self, archive: &Archive) -> Result<LogName, Failure> {
-        let end = self.find_end(archive).await?;
-        let deadline = Instant::now() + CONFIRM_TIMEOUT;
-        self.handles.raft.read_barrier(deadline).await?;
-        let applied = self.applied_index();
-        // The histories diverge after --force-new-cluster, or when the disk of a single member is
-        // rolled back.
-        let has_diverged = match end {
-            Some(Name::Log(log)) => log.last > applied || self.differs(archive, log).await?,
-            Some(Name::Snapshot(point)) => point.index > applied,
-            _ => false,
-        };
-        if has_diverged {
-            let write =
-                ForwardedWrite::of_cluster(LogOperation::ReplaceStoreId(StoreId(entropy::draw())));
-            tracing::warn!(
-                url = archive.url(),
-                "the archive has entries that this cluster lacks; starting a new one beside it"
-            );
-            self.handles.raft.propose(&write, Instant::now() + CONFIRM_TIMEOUT).await?;
-            return Err(OTHER_HISTORY.into());
-        }
-        let progress = &mut self.record().progress.lock();
-        let start = LogName { first: applied + 1, last: applied, point: Point::default() };
-        let tail = progress.tail.filter(|_| end.is_some()).unwrap_or(start);
-        Ok(*progress.tail.insert(tail))
-    }
-
-    /// Returns whether the last entry of an object differs from that in this member's log.
-    async fn differs(&self, archive: &Archive, log: LogName) -> Result<bool, ArchiveError> {
-        let Some(own) = self.raft.read_log(log.last..log.last + 1).await.pop() else {
-            return Ok(false);
-        };
-        match archive.get::<LogObject>(Name::Log(log)).await {
-            Ok((object, _)) => Ok(object.entries.last() != Some(&own)),
-            Err(error @ ArchiveError::Damaged { .. }) => {
-                tracing::warn!(%error, "cannot read the end of the archive; taking a snapshot");
-                self.record().progress.lock().needs_snapshot = true;
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
+    /// Returns the name of the new object, unless another writer has taken over.
     async fn upload(
         &self,
         archive: &Archive,
+        claim: Claim,
         tail: LogName,
         batch: Batch,
-    ) -> Result<LogName, ArchiveError> {
+    ) -> Result<Option<LogName>, ArchiveError> {
         let (first, last) = (tail.last + 1, tail.last + batch.entries.len() as u64);
-        let marks = self.record().timeline.lock().within(first..=last);
+        let marks = batch.date(self.record().marks.lock().within(first..=last));
         let name =
             LogName { first, last, point: marks.last().map_or(tail.point, |mark| mark.point) };
-        let bytes =
-            archive.put(Name::Log(name), LogObject { entries: batch.entries, marks }).await?;
+        let object = LogObject { entries: batch.entries, marks };
+        let Some(bytes) = self.put_claimed(archive, claim, Name::Log(name), object).await? else {
+            return Ok(None);
+        };
         self.record().progress.lock().add(name, bytes);
-        self.raft.hold_log_after(last);
-        Ok(name)
+        self.hold_log();
+        Ok(Some(name))
     }
 
-    fn tail(&self) -> Option<LogName> {
+    /// Returns the tail, unless the entries after it are purged.
+    fn continuable_tail(&self) -> Option<LogName> {
+        self.tail().filter(|tail| Some(tail.last) >= self.raft.purged_index())
+    }
+
+    pub(super) fn tail(&self) -> Option<LogName> {
         self.record().progress.lock().tail
     }
 
-    fn applied_index(&self) -> u64 {
+    pub(super) fn applied_index(&self) -> u64 {
         self.raft.applied_log_id().map_or(0, |it| it.index)
     }
 }
@@ -228,6 +238,19 @@ fn after(point: Point) -> LogName {
 }
 
 impl Batch {
+    /// Gives each mark the first millisecond after its last command, if that has a time. This
+    /// member may have applied it much later.
+    fn date(&self, mut marks: Vec<TimelineMark>) -> Vec<TimelineMark> {
+        marks.retain_mut(|TimelineMark { point, .. }| {
+            let count = self.entries.partition_point(|entry| entry.log_id.index <= point.index);
+            let command = self.entries[..count].iter().rfind(has_commands);
+            point.time_ms =
+                command.and_then(time_of).map_or(point.time_ms, |it| it.saturating_add(1));
+            command.is_some()
+        });
+        marks
+    }
+
     /// Adds entries until the batch is full.
     fn extend(&mut self, entries: Vec<LogEntry>) {
         let is_renewal = |(command, _): (LogCommand, u8)| {

@@ -8,41 +8,46 @@
 //! The node keeps serving, and retries. The log is retained up to its size limit. Beyond that limit
 //! the archive gets a gap, and continues with a new snapshot.
 
+mod check;
+mod expiry;
+mod history;
+mod inventory;
 mod log;
-mod recent;
 mod record;
 mod snapshots;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use self::recent::RecentPoints;
-pub(super) use self::record::{Progress, Timeline};
+use self::record::{Incident, Marks, Progress, Requests};
 use super::NodeHandles;
 use super::child::ChildActor;
 use super::myself::Myself;
 use super::raft::RaftSnapshots;
 use crate::auth::ClusterKey;
-use crate::clock::wall;
+use crate::clock::wall_ms;
 use crate::config::{ArchiveConfig, ArchiveUrl};
 use crate::runtime::blocking;
-use crate::storage::archive::times::{has_commands, time_of};
 use crate::storage::archive::{Archive, Bucket, TimelineMark};
 use crate::telemetry::NodeMetrics;
 use crate::types::archive::{ArchiveStatus, Point};
 
-/// The precision of a restore to a time.
-const MARK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often marks are taken, and conditions are polled.
+const TICK: Duration = Duration::from_millis(100);
 
 /// How long the last upload may delay a shutdown. The supervisor waits 5 s for an actor.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The pause after a failure.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The pause after a first failure.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(2);
+
+/// How long `doctor` shows an incident. The alerts fire for as long.
+const INCIDENT_SHOWN: Duration = Duration::from_secs(3_600);
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -64,13 +69,19 @@ pub struct Archiver {
     pub(super) metrics: NodeMetrics,
 }
 
-/// The status that the actor publishes. Lock `progress` before `timeline`.
+/// The status that the actor publishes. Lock `progress` before `marks`.
 #[derive(Default)]
 pub(super) struct ArchiveRecord {
     progress: Mutex<Progress>,
-    pub(super) timeline: Mutex<Timeline>,
-    pub(super) recent: Mutex<RecentPoints>,
+    marks: Mutex<Marks>,
+    /// The last incident of each kind.
+    incidents: Mutex<BTreeMap<Incident, (Instant, String)>>,
+    requests: Mutex<Requests>,
 }
+
+/// A pause that doubles with each consecutive failure.
+#[derive(Default)]
+struct Backoff(Duration);
 
 /// The state of the archive actor.
 pub struct ArchiveActor {
@@ -87,10 +98,10 @@ impl ChildActor for ArchiveActor {
         myself: Myself<ArchiveMessage>,
     ) -> Result<Self, ActorProcessingErr> {
         let archiver = Arc::new(archiver);
-        myself.tasks().run_loop("timeline", Arc::clone(&archiver).keep_timeline());
         archiver.publish();
         if let Some(url) = &archiver.config.archive {
             archiver.record().progress.lock().url = url.to_string();
+            myself.tasks().run_loop("timeline", Arc::clone(&archiver).keep_marks());
             myself.every("metrics", Duration::from_secs(1), || ArchiveMessage::Publish);
             myself.send(ArchiveMessage::Open);
         }
@@ -119,37 +130,41 @@ impl ChildActor for ArchiveActor {
 
 impl ArchiveRecord {
     pub(super) fn status(&self) -> Option<ArchiveStatus> {
-        self.progress.lock().status(&self.timeline.lock(), now_ms())
+        self.progress.lock().status(&self.marks.lock(), Instant::now())
+    }
+
+    pub(super) fn incidents(&self) -> Vec<String> {
+        let incidents = self.incidents.lock();
+        let recent = incidents.values().filter(|(at, _)| at.elapsed() < INCIDENT_SHOWN);
+        recent.map(|(_, found)| found.clone()).collect()
+    }
+
+    /// Asks for a snapshot, once for each ticket. Returns its point when it is in the archive.
+    pub(super) fn request_snapshot(&self, ticket: u64) -> Result<Option<Point>, String> {
+        let outcome = self.requests.lock().poll(ticket);
+        let error = self.progress.lock().log_error.clone();
+        outcome.or(error.map(Err)).transpose()
+    }
+}
+
+impl Backoff {
+    /// Returns the pause before the next attempt.
+    fn after(&mut self, succeeded: bool, pause_max: Duration) -> Duration {
+        self.0 = match succeeded {
+            true => Duration::ZERO,
+            false => (2 * self.0).clamp(RETRY_PAUSE_MIN, pause_max),
+        };
+        self.0
     }
 }
 
 impl Archiver {
-    /// Records when entries are applied. It runs even without an archive, because `rollback
-    /// --to-time` needs the recent points.
-    async fn keep_timeline(self: Arc<Self>) {
+    async fn keep_marks(self: Arc<Self>) {
         let mut applied = self.handles.raft.applied();
         applied.mark_changed();
         while applied.changed().await.is_ok() {
             self.mark();
-            self.record_recent_point().await;
-            sleep(MARK_INTERVAL).await;
-        }
-    }
-
-    /// Adds the last mark to the recent points, if a command or a snapshot led to it.
-    async fn record_recent_point(&self) {
-        let Some(point) = self.record().timeline.lock().last() else { return };
-        let recent = &self.record().recent;
-        let previous = recent.lock().last_index();
-        let Some(previous) = previous else { return recent.lock().push(point, None) };
-        for index in previous + 1..=point.index {
-            let proposed_ms = match self.raft.read_log(index..index + 1).await.first() {
-                Some(entry) if !has_commands(&entry) => continue,
-                // Commands have no time until the upgrade to format 5 is finished.
-                Some(entry) => Some(time_of(entry).unwrap_or(point.time_ms)),
-                None => None,
-            };
-            return recent.lock().push(point, proposed_ms);
+            sleep(TICK).await;
         }
     }
 
@@ -158,8 +173,11 @@ impl Archiver {
         if let Some(index) = now.log_id.map(|it| it.index)
             && let Some(hash) = self.raft.state().hash_at(index)
         {
-            let point = Point { index, revision: now.revision, time_ms: now_ms() };
-            self.record().timeline.lock().push(TimelineMark { point, hash });
+            let point = Point { index, revision: now.revision, time_ms: wall_ms() };
+            self.record()
+                .marks
+                .lock()
+                .push(TimelineMark { point, hash }, Instant::now() + self.upload_interval());
         }
     }
 
@@ -175,7 +193,10 @@ impl Archiver {
                     _ = registry.wait_for(|it| it.store_id != Some(archive.store)) => {}
                 }
             }
-            Err(error) => self.record_outcome(|it| &mut it.log_error, Err(error)).await,
+            Err(error) => {
+                self.record_outcome(|it| &mut it.log_error, Err(error));
+                sleep(RETRY_PAUSE_MIN).await;
+            }
         }
         ArchiveMessage::Open
     }
@@ -209,8 +230,34 @@ impl Archiver {
         self.handles.raft.is_leader() && self.raft.trust().check_serves().is_ok()
     }
 
-    /// Records the outcome of an attempt, and pauses after a failure.
-    async fn record_outcome(
+    fn upload_interval(&self) -> Duration {
+        Duration::from_millis(self.config.archive_interval_ms)
+    }
+
+    fn report(&self, incident: Incident, found: String) {
+        tracing::error!(found, "the archive needs attention");
+        match incident {
+            Incident::Loss => self.metrics.archive_gap(),
+            Incident::Fork => self.metrics.archive_fork(),
+        }
+        self.record().incidents.lock().insert(incident, (Instant::now(), found));
+    }
+
+    /// Waits, but only until this member's role changes, the bucket fails or recovers, or an
+    /// operator asks for a snapshot.
+    async fn pause(&self, as_leader: bool, duration: Duration) {
+        let conditions = || {
+            let is_failing = self.record().progress.lock().log_error.is_some();
+            let requests = self.record().requests.lock().waiting();
+            (is_failing, requests)
+        };
+        let (before, end) = (conditions(), Instant::now() + duration);
+        while Instant::now() < end && self.uploads() == as_leader && conditions() == before {
+            sleep(TICK).await;
+        }
+    }
+
+    fn record_outcome(
         &self,
         slot: fn(&mut Progress) -> &mut Option<String>,
         outcome: Result<(), Failure>,
@@ -222,16 +269,9 @@ impl Archiver {
             (Some(_), None) => tracing::info!("archiving has resumed"),
             _ => {}
         }
-        if error.is_some() {
-            sleep(RETRY_PAUSE).await;
-        }
     }
 
     fn publish(&self) {
         self.metrics.archive(self.record().status().as_ref());
     }
-}
-
-fn now_ms() -> u64 {
-    u64::try_from(wall().as_millis()).unwrap_or(u64::MAX)
 }

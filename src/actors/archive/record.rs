@@ -4,9 +4,13 @@
 //! *chain* is an archived snapshot with the archived log that follows it, up to the next gap. A
 //! `LogName` is the name of an archived log object, which includes its first and last index.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
-use crate::storage::archive::{Archive, Chain, LogName, TimelineMark};
+use tokio::time::Instant;
+
+use crate::storage::archive::{Archive, Catalog, Chain, Claim, LogName, Name, TimelineMark};
 use crate::types::archive::{ArchiveStatus, Point};
 
 /// The maximum number of marks. When it is reached, every second mark in the older half is dropped.
@@ -16,33 +20,74 @@ const MARKS_MAX: usize = 32_768;
 /// The maximum number of ranges in a status.
 const RANGES_MAX: usize = 100;
 
-/// The times at which this member applied its entries. Older marks are thinned out.
+const REQUESTS_MAX: usize = 64;
+
+/// The marks by which a restore verifies its replay, each with the time at which its upload is due.
+/// Older marks are thinned out.
 #[derive(Default)]
-pub(in crate::actors) struct Timeline {
-    marks: Vec<TimelineMark>,
+pub(super) struct Marks {
+    marks: Vec<(TimelineMark, Instant)>,
 }
 
 /// How much of the store has been archived.
 #[derive(Default)]
-pub(in crate::actors) struct Progress {
+pub(super) struct Progress {
     /// Empty if no archive is configured.
     pub(super) url: String,
     pub(super) archive: Option<Archive>,
-    /// The restorable chains, as of the last full listing.
+    /// The restorable chains, as of the last listing.
     pub(super) chains: Vec<Chain>,
     /// The newest run of consecutive entries in the archive, which may span several objects. It
-    /// begins after the last gap, or after the last full listing of the archive.
+    /// begins after the last gap, or after the last listing of the archive.
     pub(super) tail: Option<LogName>,
     /// The size of the log after the newest snapshot.
     pub(super) log_bytes: u64,
-    /// Whether an object after the newest snapshot is known to be unreadable.
-    pub(super) needs_snapshot: bool,
+    /// This member's claim, once it has found its own history in the archive.
+    pub(super) claim: Option<Claim>,
+    /// The uploads that may have arrived after another writer's claim.
+    pub(super) unconfirmed: BTreeSet<Name>,
     pub(super) log_error: Option<String>,
     pub(super) snapshot_error: Option<String>,
+    pub(super) expiry_error: Option<String>,
 }
 
-impl Timeline {
-    pub(super) fn push(&mut self, mark: TimelineMark) {
+/// Something that an operator must look into, although archiving continues.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Incident {
+    /// Points cannot be restored.
+    Loss,
+    /// Another history has written to the directory.
+    Fork,
+}
+
+/// The newest requests for a snapshot: each caller's ticket, and the outcome once there is one.
+#[derive(Default)]
+pub(super) struct Requests(VecDeque<(u64, Option<Result<Point, String>>)>);
+
+impl Requests {
+    /// Returns the outcome for a ticket, and adds the ticket if it is new.
+    pub(super) fn poll(&mut self, ticket: u64) -> Option<Result<Point, String>> {
+        if let Some((_, outcome)) = self.0.iter().find(|(it, _)| *it == ticket) {
+            return outcome.clone();
+        }
+        self.0.truncate(REQUESTS_MAX - 1);
+        self.0.push_front((ticket, None));
+        None
+    }
+
+    pub(super) fn waiting(&self) -> Vec<u64> {
+        self.0.iter().filter(|(_, outcome)| outcome.is_none()).map(|(ticket, _)| *ticket).collect()
+    }
+
+    pub(super) fn settle(&mut self, tickets: &[u64], result: &Result<Point, String>) {
+        for (_, outcome) in self.0.iter_mut().filter(|(it, _)| tickets.contains(it)) {
+            outcome.get_or_insert_with(|| result.clone());
+        }
+    }
+}
+
+impl Marks {
+    pub(super) fn push(&mut self, mark: TimelineMark, due: Instant) {
         if self.marks.len() == MARKS_MAX {
             let mut positions = 0..;
             self.marks.retain(|_| {
@@ -52,18 +97,25 @@ impl Timeline {
             });
         }
         if self.last().is_none_or(|last| last.index < mark.point.index) {
-            self.marks.push(mark);
+            self.marks.push((mark, due));
         }
     }
 
     pub(super) fn last(&self) -> Option<Point> {
-        self.marks.last().map(|mark| mark.point)
+        self.marks.last().map(|(mark, _)| mark.point)
     }
 
     pub(super) fn within(&self, entries: RangeInclusive<u64>) -> Vec<TimelineMark> {
         let later =
-            &self.marks[self.marks.partition_point(|it| it.point.index < *entries.start())..];
-        later.iter().take_while(|it| entries.contains(&it.point.index)).copied().collect()
+            &self.marks[self.marks.partition_point(|(it, _)| it.point.index < *entries.start())..];
+        later.iter().map(|(it, _)| *it).take_while(|it| entries.contains(&it.point.index)).collect()
+    }
+
+    /// Returns how long ago the change after `revision` should have been uploaded.
+    pub(super) fn overdue(&self, revision: u64, now: Instant) -> Duration {
+        let next =
+            self.marks.get(self.marks.partition_point(|(it, _)| it.point.revision <= revision));
+        next.map_or(Duration::ZERO, |(_, due)| now.duration_since(*due))
     }
 }
 
@@ -77,26 +129,34 @@ impl Progress {
         }
     }
 
+    /// Records a listing. It must contain everything up to the tail from `before` it, so that a
+    /// deleted object shows up as a gap.
+    pub(super) fn set_listed(&mut self, catalog: &Catalog, before: Option<LogName>) {
+        if let (Some(before), Some(tail)) = (before, &mut self.tail) {
+            tail.first = tail.first.max(before.last + 1);
+        }
+        self.chains = catalog.chains();
+        let newest = catalog.snapshots.last().map_or(0, |it| it.index);
+        self.log_bytes = catalog.after(newest).iter().map(|(_, bytes)| bytes).sum();
+    }
+
     /// Returns whether a snapshot and the log after it reach the tail.
     pub(super) fn is_continuous(&self) -> bool {
         self.chains.last().zip(self.tail).is_some_and(|(chain, tail)| tail.first <= chain.last + 1)
     }
 
-    pub(in crate::actors) fn status(
-        &self,
-        timeline: &Timeline,
-        now_ms: u64,
-    ) -> Option<ArchiveStatus> {
+    pub(super) fn status(&self, marks: &Marks, now: Instant) -> Option<ArchiveStatus> {
         let newest = &self.chains[self.chains.len().saturating_sub(RANGES_MAX)..];
         let mut ranges = Vec::from_iter(newest.iter().map(|chain| chain.range));
         if let (true, Some(last), Some(tail)) = (self.is_continuous(), ranges.last_mut(), self.tail)
         {
             last.to = last.to.max(tail.point);
         }
-        let (marks, archived) = (&timeline.marks, ranges.last().map_or(0, |last| last.to.revision));
-        let missing = marks.get(marks.partition_point(|it| it.point.revision <= archived));
-        let lag_seconds = missing.map_or(0, |it| now_ms.saturating_sub(it.point.time_ms) / 1_000);
-        let error = self.log_error.clone().or(self.snapshot_error.clone());
+        let archived = ranges.last().map_or(0, |last| last.to.revision);
+        let lag_seconds = marks.overdue(archived, now).as_secs();
+        let error = [&self.log_error, &self.snapshot_error, &self.expiry_error]
+            .into_iter()
+            .find_map(Clone::clone);
         (!self.url.is_empty()).then(|| ArchiveStatus {
             url: self.url.clone(),
             ranges,
@@ -112,17 +172,16 @@ mod tests {
     use crate::types::StateHash;
 
     #[test]
-    fn the_timeline_is_bounded_and_keeps_every_recent_mark() {
-        let (mut timeline, marks) = (Timeline::default(), 864_000);
-        for index in 1..=marks {
-            timeline.push(TimelineMark {
-                point: Point { index, revision: index, time_ms: 100 * index },
-                hash: StateHash::EMPTY,
-            });
+    fn the_marks_are_bounded_and_every_recent_one_is_kept() {
+        let (mut marks, count, start) = (Marks::default(), 864_000, Instant::now());
+        let at = |index: u64| start + Duration::from_millis(100 * index);
+        for index in 1..=count {
+            let point = Point { index, revision: index, time_ms: 0 };
+            marks.push(TimelineMark { point, hash: StateHash::EMPTY }, at(index));
         }
-        assert!(timeline.marks.len() <= MARKS_MAX);
-        assert_eq!(timeline.within(marks - 16_199..=marks).len(), 16_200);
+        assert!(marks.marks.len() <= MARKS_MAX);
+        assert_eq!(marks.within(count - 16_199..=count).len(), 16_200);
         let progress = Progress { url: "s3://b".to_owned(), ..Progress::default() };
-        assert_eq!(progress.status(&timeline, 100 * marks).unwrap().lag_seconds, 86_399);
+        assert_eq!(progress.status(&marks, at(count)).unwrap().lag_seconds, 86_399);
     }
 }

@@ -1,137 +1,178 @@
-//! Lists the archive. On the leader, also uploads snapshots and deletes expired objects.
+//! Lists the archive. On the leader, also schedules checks and expiry, and uploads snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Archiver, Failure, now_ms};
+use super::check::{Checks, FULL_LISTING_INTERVAL};
+use super::expiry::Expiry;
+use super::inventory::Inventory;
+use super::record::Incident;
+use super::{Archiver, Backoff, Failure, TICK};
+use crate::clock::wall_ms;
 use crate::runtime::blocking;
 use crate::storage::StorageError;
-use crate::storage::archive::{Archive, ArchiveError, Catalog, Manifest, Name, OBJECT_BYTES};
+use crate::storage::archive::{Archive, Claim, Manifest, Name, OBJECT_BYTES};
 use crate::storage::state::Export;
 use crate::types::archive::Point;
 use crate::types::snapshot_stream::StreamCursor;
 
-const TICK: Duration = Duration::from_millis(250);
-
-/// The maximum and the minimum interval between two full listings.
-const LISTING_INTERVAL_S: u64 = 3_600;
+/// The minimum interval between two listings.
 const LISTING_PAUSE: Duration = Duration::from_secs(2);
 
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// The longest pause of a follower that waits for a snapshot to close a gap.
+const FOLLOWER_PAUSE_MAX: Duration = Duration::from_secs(20);
+
 /// A snapshot is due after this time, or after the retention period if that is shorter.
-const SNAPSHOT_INTERVAL_S: u64 = 86_400;
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// A snapshot is also due when the log since the last one is larger than both this and the state.
 const LOG_BYTES_MIN: u64 = 256 << 20;
 
 impl Archiver {
     pub(super) async fn archive_snapshots(&self, archive: &Archive) {
-        let (mut due, mut uploaded) = (Instant::now(), false);
         loop {
-            sleep(TICK).await;
-            let (uploads, has_tail) =
-                (self.uploads(), self.record().progress.lock().tail.is_some());
-            let is_continuous = self.record().progress.lock().is_continuous();
-            let is_urgent = !is_continuous || uploads && (!uploaded || self.needs_snapshot());
+            self.observe(archive).await;
+            self.maintain(archive).await;
+            self.record().progress.lock().expiry_error = None;
+        }
+    }
+
+    /// Lists the archive for this member's status, until it leads.
+    async fn observe(&self, archive: &Archive) {
+        let (mut backoff, mut due) = (Backoff::default(), Instant::now());
+        while !self.uploads() {
+            let tail = self.tail();
+            if Instant::now() < due && (tail.is_none() || self.is_continuous()) {
+                sleep(TICK).await;
+                continue;
+            }
+            let listed = archive.catalog().await.map_err(Failure::from);
+            let outcome = listed.map(|it| self.record().progress.lock().set_listed(&it, tail));
+            if outcome.is_ok() {
+                due = Instant::now() + self.at_most_retention(FULL_LISTING_INTERVAL);
+            }
+            let pause = backoff.after(outcome.is_ok() && self.is_continuous(), FOLLOWER_PAUSE_MAX);
+            self.record_outcome(|it| &mut it.snapshot_error, outcome);
+            self.pause(false, pause.max(LISTING_PAUSE)).await;
+        }
+    }
+
+    /// Checks, mends and trims the archive, while this member leads.
+    async fn maintain(&self, archive: &Archive) {
+        let (mut checks, mut expiry) = (Checks::default(), Expiry::default());
+        let (mut backoff, mut due, mut checked_under) = (Backoff::default(), Instant::now(), None);
+        while self.uploads() {
+            let tickets = self.record().requests.lock().waiting();
+            // The claim is new if somebody else has written, or has emptied the directory.
+            let claim = self.record().progress.lock().claim;
+            let is_due = Instant::now() >= due
+                || claim != checked_under
+                || !tickets.is_empty()
+                || self.needs_snapshot();
             // A snapshot must not be older than the start of the log.
-            if (has_tail || !uploads) && (Instant::now() >= due || has_tail && is_urgent) {
-                let outcome = self.maintain(archive, uploads).await;
-                let interval = if outcome.is_ok() { LISTING_INTERVAL_S } else { 60 };
-                (due, uploaded) = (
-                    Instant::now() + Duration::from_secs(self.at_most_retention(interval)),
-                    uploads,
+            if !is_due || claim.is_none() || self.tail().is_none() {
+                sleep(TICK).await;
+                continue;
+            }
+            let outcome = self.check_and_mend(archive, &mut checks, !tickets.is_empty()).await;
+            let (is_ok, result) =
+                (outcome.is_ok(), outcome.as_ref().copied().map_err(ToString::to_string));
+            self.record_outcome(|it| &mut it.snapshot_error, outcome.map(drop));
+            self.record().requests.lock().settle(&tickets, &result);
+            (due, checked_under) = (Instant::now(), claim);
+            if is_ok {
+                due += self.at_most_retention(checks.interval());
+                self.expire(archive, &mut checks, &mut expiry).await;
+            }
+            self.pause(true, backoff.after(is_ok, RETRY_PAUSE_MAX).max(LISTING_PAUSE)).await;
+        }
+    }
+
+    /// Returns the newest snapshot, after taking one if that is needed.
+    async fn check_and_mend(
+        &self,
+        archive: &Archive,
+        checks: &mut Checks,
+        is_requested: bool,
+    ) -> Result<Point, Failure> {
+        self.list(archive, checks).await?;
+        let is_urgent = is_requested || self.needs_snapshot();
+        // An object that cannot be downloaded must not prevent a snapshot.
+        let mut read = if is_urgent { Ok(()) } else { self.read_back(archive, checks).await };
+        if is_urgent || !self.has_current_snapshot(&checks.inventory) {
+            let end = self.record().progress.lock().chains.last().map(|chain| chain.range.to);
+            let gap = end.filter(|_| !self.is_continuous() && !checks.has_loss);
+            let point = self.upload_snapshot(archive, checks.inventory.newest()).await?;
+            if let Some(from) = gap {
+                self.report(
+                    Incident::Loss,
+                    format!("{} has a gap between {from} and {point}", archive.url()),
                 );
-                self.record_outcome(|it| &mut it.snapshot_error, outcome).await;
-                sleep(LISTING_PAUSE).await;
             }
+            self.list(archive, checks).await?;
+            read = self.read_back(archive, checks).await;
         }
+        read?;
+        let newest = checks.inventory.newest().filter(|_| self.is_restorable(&checks.inventory));
+        let newest = newest.ok_or("the new snapshot, or the log after it, cannot be read back")?;
+        checks.has_loss = false;
+        Ok(newest)
     }
 
-    async fn maintain(&self, archive: &Archive, uploads: bool) -> Result<(), Failure> {
-        let mut catalog = self.list(archive).await?;
-        if !uploads {
-            return Ok(());
-        }
-        let is_continuous = self.record().progress.lock().is_continuous();
-        if !is_continuous
-            || self.needs_snapshot()
-            || !self.has_current_snapshot(archive, &catalog).await?
-        {
-            let point = self.upload_snapshot(archive).await?;
-            self.record().progress.lock().needs_snapshot = false;
-            if let Some(chain) = catalog.chains().last().filter(|_| !is_continuous) {
-                tracing::error!(from = %chain.range.to, to = %point, "the archive has a gap, which cannot be restored");
-                self.metrics.archive_gap();
-            }
-            catalog = self.list(archive).await?;
-        }
-        let keep_ms = self.config.archive_keep_s.saturating_mul(1_000);
-        if let Some(base) =
-            catalog.oldest_needed(now_ms().saturating_sub(keep_ms)).filter(|_| keep_ms > 0)
-        {
-            if let Err(error) = archive.verify_snapshot(base).await {
-                let is_damaged = matches!(error, ArchiveError::Damaged { .. });
-                self.record().progress.lock().needs_snapshot |=
-                    is_damaged && catalog.snapshots.last() == Some(&base);
-                return Err(format!(
-                    "nothing expires, because the snapshot that would remain is unreadable: {error}"
-                )
-                .into());
-            }
-            for names in catalog.before(base) {
-                archive.delete(names).await?;
-            }
-            tracing::info!(before = %base, "deleted the expired part of the archive");
-            self.list(archive).await?;
-        }
-        Ok(())
+    fn is_continuous(&self) -> bool {
+        self.record().progress.lock().is_continuous()
     }
 
-    async fn list(&self, archive: &Archive) -> Result<Catalog, ArchiveError> {
-        let before = self.record().progress.lock().tail;
-        let catalog = archive.catalog().await?;
-        let progress = &mut self.record().progress.lock();
-        // The listing must contain everything up to the earlier tail, so that a deleted object
-        // shows up as a gap.
-        if let (Some(before), Some(tail)) = (before, &mut progress.tail) {
-            tail.first = tail.first.max(before.last + 1);
-        }
-        progress.chains = catalog.chains();
-        let newest = catalog.snapshots.last().map_or(0, |it| it.index);
-        progress.log_bytes = catalog.after(newest).iter().map(|(_, bytes)| bytes).sum();
-        Ok(catalog)
+    fn is_restorable(&self, inventory: &Inventory) -> bool {
+        self.is_continuous() && !inventory.unusable().iter().any(|it| inventory.is_current(*it))
     }
 
     fn needs_snapshot(&self) -> bool {
-        let (state_bytes, progress) =
-            (self.raft.state().space(0).used_bytes, self.record().progress.lock());
-        progress.needs_snapshot || progress.log_bytes > state_bytes.max(LOG_BYTES_MIN)
+        let log_bytes = self.record().progress.lock().log_bytes;
+        !self.is_continuous()
+            || log_bytes > LOG_BYTES_MIN && log_bytes > self.raft.state().space(0).used_bytes
     }
 
-    /// Returns whether the newest snapshot is complete, encrypted as configured, and recent or
+    /// Returns whether the newest snapshot is usable, encrypted as configured, and recent or
     /// unchanged.
-    async fn has_current_snapshot(
+    fn has_current_snapshot(&self, inventory: &Inventory) -> bool {
+        let Some((point, newest)) = inventory.snapshots.last_key_value() else { return false };
+        let is_recent = newest.age_at(Instant::now()) < self.at_most_retention(SNAPSHOT_INTERVAL);
+        self.is_restorable(inventory)
+            && newest.is_sealed.is_none_or(|it| it == self.config.archive_seal)
+            && (is_recent || self.tail().is_none_or(|tail| tail.last <= point.index))
+    }
+
+    /// Waits until the archive confirms this member as its writer.
+    pub(super) async fn wait_for_claim(&self, archive: &Archive) -> Result<Claim, Failure> {
+        while self.uploads() {
+            if let Some(claim) = self.held_claim(archive).await? {
+                return Ok(claim);
+            }
+            sleep(TICK).await;
+        }
+        Err("this member no longer leads".into())
+    }
+
+    async fn upload_snapshot(
         &self,
         archive: &Archive,
-        catalog: &Catalog,
-    ) -> Result<bool, ArchiveError> {
-        let Some(&newest) = catalog.snapshots.last() else { return Ok(false) };
-        let is_old = now_ms().abs_diff(newest.time_ms) / 1_000
-            >= self.at_most_retention(SNAPSHOT_INTERVAL_S);
-        match archive.get::<Manifest>(Name::Snapshot(newest)).await {
-            Ok(_) if is_old && !catalog.after(newest.index).is_empty() => Ok(false),
-            Ok((Manifest { parts, .. }, is_sealed)) => Ok(is_sealed == self.config.archive_seal
-                && (0..parts).all(|it| catalog.parts.binary_search(&(newest, it)).is_ok())),
-            Err(ArchiveError::Damaged { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn upload_snapshot(&self, archive: &Archive) -> Result<Point, Failure> {
+        newest: Option<Point>,
+    ) -> Result<Point, Failure> {
+        self.wait_for_claim(archive).await?;
         let export = Arc::new(self.handles.snapshot.open_export().await?);
         let index = export.header().last_log_id.map_or(0, |it| it.index);
-        let point = Point { index, revision: export.header().revision, time_ms: now_ms() };
+        // It must sort after a snapshot of the same state that it replaces, whatever the clock says.
+        let earliest_ms = newest.filter(|it| it.index == index).map_or(0, |it| it.time_ms + 1);
+        let point = Point {
+            index,
+            revision: export.header().revision,
+            time_ms: wall_ms().max(earliest_ms),
+        };
         let (mut cursor, mut parts) = (StreamCursor::default(), 0);
         while !export.ends_at(&cursor) {
             match self
@@ -147,7 +188,9 @@ impl Archiver {
                 }
             }
         }
-        archive.put(Name::Snapshot(point), Manifest { head: export.head().clone(), parts }).await?;
+        let (claim, manifest) =
+            (self.wait_for_claim(archive).await?, Manifest { head: export.head().clone(), parts });
+        self.put_claimed(archive, claim, Name::Snapshot(point), manifest).await?;
         tracing::info!(%point, parts, "archived a snapshot");
         Ok(point)
     }
@@ -174,9 +217,10 @@ impl Archiver {
         Ok(next)
     }
 
-    fn at_most_retention(&self, seconds: u64) -> u64 {
-        Some(self.config.archive_keep_s)
-            .filter(|keep| (1..seconds).contains(keep))
-            .unwrap_or(seconds)
+    fn at_most_retention(&self, interval: Duration) -> Duration {
+        match self.config.archive_keep_s {
+            0 => interval,
+            keep_s => interval.min(Duration::from_secs(keep_s)),
+        }
     }
 }

@@ -13,6 +13,7 @@ use super::write::Proposals;
 use crate::actors::trust::Trust;
 use crate::budget::Reservation;
 use crate::machine::StateView as _;
+use crate::machine::times::TimeIndex;
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::peer::Occupant;
 use crate::storage::StorageError;
@@ -71,6 +72,11 @@ impl RaftHandle {
     /// Fails if no quorum confirms the read index in time, or while this node is untrusted.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.parts.reads.read_barrier(deadline).await
+    }
+
+    /// Returns when the recent revisions were proposed.
+    pub fn times(&self) -> Arc<TimeIndex> {
+        self.parts.engine.state().times()
     }
 
     /// Returns a view of the state that this node has applied so far.

@@ -42,8 +42,9 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
 pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
     let found = match status.ranges.last().map(|last| last.to) {
         Some(last) => format!(
-            "the last restorable point is {last}, {} ago",
-            format_duration(crate::clock::wall().as_secs().saturating_sub(last.time_ms / 1_000))
+            "the last restorable point is {last}, {} ago, in {}",
+            format_duration(crate::clock::wall().as_secs().saturating_sub(last.time_ms / 1_000)),
+            status.url.replace(char::is_control, " ")
         ),
         None => "nothing is restorable yet".to_owned(),
     };

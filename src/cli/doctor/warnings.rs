@@ -54,6 +54,11 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             .as_ref()
             .filter(|_| status.role != NodeRole::Learner)
             .map(|it| (name, is_leader, it.archive.clone()));
+        let incidents = conditions.iter().flat_map(|it| &it.archive_incidents).map(|incident| {
+            let found = format!("{name} found that {incident}").replace(char::is_control, " ");
+            Finding::warning("archive", found, "find the cause, and see 'chainfire snapshot list'")
+        });
+        let incidents = Vec::from_iter(incidents);
         let conditions = conditions
             .filter(|_| is_leader)
             .map(|it| of_conditions(&it, survey))
@@ -67,7 +72,13 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
         });
         Some((
             archive,
-            backups.into_iter().chain(trust).chain(moves).chain(conditions).chain(failure),
+            backups
+                .into_iter()
+                .chain(trust)
+                .chain(moves)
+                .chain(conditions)
+                .chain(incidents)
+                .chain(failure),
         ))
     });
     let (archives, findings): (Vec<_>, Vec<_>) =

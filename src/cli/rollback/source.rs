@@ -10,7 +10,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use crate::cli::failure::CommandError;
 use crate::cli::terminal::Terminal;
 use crate::client::{Client, Error, Failure};
-use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::command_format::{COMMAND_FORMAT_4, COMMAND_FORMAT_5};
 use crate::types::{KeyRange, KeyValue, OperationError};
 
 pub(super) type Pages = LocalBoxStream<'static, Result<Vec<KeyValue>, CommandError>>;
@@ -71,19 +71,22 @@ impl SourceArguments {
             return self.in_archive(url, self.rev, range, terminal).await;
         }
         let (cluster, mut revision) = (client.cluster(), self.rev);
-        let is_recent =
-            async || cluster.status().await.is_ok_and(|it| it.reads_format >= COMMAND_FORMAT_4);
+        let reads = async |format| cluster.status().await.map(|it| it.reads_format >= format);
+        let mut unknown = "nodes before 0.5 do not record the times of writes".to_owned();
         if let Some(time_ms) = self.to_time
-            && is_recent().await
-            && let Some(point) = cluster.point_at(time_ms).await?
+            && reads(COMMAND_FORMAT_5).await?
         {
-            writeln!(io::stderr(), "the last point before that time is {point}")?;
-            revision = Some(point.revision);
+            match cluster.revision_at(time_ms, crate::clock::wall_ms()).await {
+                Ok(point) => {
+                    writeln!(io::stderr(), "the last point before that time is {point}")?;
+                    revision = Some(point.revision);
+                }
+                Err(Error::Failed(Failure::Refused { reason })) => unknown = reason,
+                Err(error) => return Err(error.into()),
+            }
         }
         let error = match revision {
-            None => CommandError::Refused(
-                "this node has no record of that time, and has no archive; give --rev".to_owned(),
-            ),
+            None => CommandError::Refused(format!("{unknown}; give --rev")),
             Some(revision) => match client
                 .range(range.clone())
                 .revision(revision)
@@ -100,8 +103,16 @@ impl SourceArguments {
                 }
             },
         };
-        let archive = if is_recent().await { cluster.conditions().await?.archive } else { None };
-        self.in_archive(&archive.ok_or(error)?.url, revision, range, terminal).await
+        let archive = if reads(COMMAND_FORMAT_4).await.unwrap_or(false) {
+            cluster.conditions().await?.archive
+        } else {
+            None
+        };
+        let url = archive.ok_or(error)?.url;
+        if revision.is_none() {
+            terminal.note(&format!("{unknown}; trying the archive"));
+        }
+        self.in_archive(&url, revision, range, terminal).await
     }
 
     #[cfg(feature = "archive")]

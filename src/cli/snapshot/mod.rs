@@ -1,6 +1,6 @@
 //! `snapshot`: saves backups of the whole store, and restores data directories from them.
 //!
-//! `save` works online, against any member. The other subcommands read files and directories, and
+//! `save`, `archive` and `prune` work online. The other subcommands read files and directories, and
 //! need no running node.
 
 #[cfg(feature = "archive")]
@@ -14,6 +14,8 @@ mod restore;
 mod save;
 mod stream;
 mod unseal;
+#[cfg(feature = "archive")]
+mod upkeep;
 #[cfg(feature = "etcd")]
 mod way_back;
 
@@ -57,6 +59,12 @@ pub(super) enum SnapshotCommand {
         /// s3://BUCKET/PREFIX or file:///DIRECTORY
         url: crate::config::ArchiveUrl,
     },
+    /// Have the leader upload a snapshot to the cluster's archive now, and wait for it
+    #[cfg(feature = "archive")]
+    Archive,
+    /// Delete the directories of earlier clusters from a running cluster's archive
+    #[cfg(feature = "archive")]
+    Prune(upkeep::PruneArguments),
     /// Verify a snapshot file and show its metadata
     Status {
         /// The snapshot file, sealed backup or archive URL; - for standard input
@@ -149,6 +157,12 @@ pub(super) async fn run(
         }
         #[cfg(feature = "archive")]
         SnapshotCommand::List { url } => archive::list(global, &url, terminal).await,
+        #[cfg(feature = "archive")]
+        SnapshotCommand::Archive => Box::pin(upkeep::archive_now(global, terminal)).await,
+        #[cfg(feature = "archive")]
+        SnapshotCommand::Prune(arguments) => {
+            Box::pin(upkeep::prune(global, &arguments, terminal)).await
+        }
         SnapshotCommand::Status { file, point, key } => {
             let snapshot =
                 input::open_at(&file, &point, key.load()?.as_ref(), &temp_dir(), terminal).await?;

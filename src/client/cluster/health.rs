@@ -45,6 +45,26 @@ impl Cluster {
         inner.send_to(0, inner.timeout, send).await
     }
 
+    /// Like `point_at`, but refuses with a reason. The first endpoint must read command format 5.
+    #[doc(hidden)]
+    pub async fn revision_at(&self, time_ms: u64, now_ms: u64) -> Result<Point, Error> {
+        let inner = &self.client.inner;
+        let send = |store: Store, context| async move {
+            store.revision_at(context, time_ms, now_ms).await
+        };
+        inner.send_to(0, inner.timeout, send).await
+    }
+
+    /// Asks the first endpoint, which must lead, to archive a snapshot. Repeat the call with the
+    /// same ticket until it returns the snapshot's point.
+    #[doc(hidden)]
+    pub async fn archive_snapshot(&self, ticket: u64) -> Result<Option<Point>, Error> {
+        let inner = &self.client.inner;
+        let send =
+            |store: Store, context| async move { store.archive_snapshot(context, ticket).await };
+        inner.send_to(0, inner.timeout, send).await
+    }
+
     /// Makes the cluster refuse or accept changes of keys, leases, users and roles. While it is
     /// read-only, no lease expires. The cluster must have finished its upgrade to release 0.4.
     ///

@@ -30,6 +30,10 @@ impl NodeConfig {
         storage.validate()?;
         self.snapshot.validate()?;
         self.backup.validate()?;
+        let interval =
+            bounds::number("backup.archive_interval_ms", self.archive.archive_interval_ms);
+        interval.at_least(100, "")?;
+        interval.at_most(3_600_000, "")?;
         self.limits.validate()?;
         self.http.validate()?;
         self.etcd.validate()?;

@@ -44,6 +44,8 @@ impl Prepared {
         metrics: NodeMetrics,
     ) -> Result<(Self, Listeners), StartError> {
         config.validate()?;
+        #[cfg(feature = "archive")]
+        config.archive.archive.iter().try_for_each(crate::storage::archive::check_usable)?;
         let certificates = Certificates::load(&config)?;
         let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
         #[cfg(feature = "etcd")]

@@ -64,6 +64,8 @@ service_table!(StoreRequest => StoreResponse {
     Conditions()                    "conditions"    Reads,
     SetReadOnly(request_id, is_read_only) "set_read_only" Changes,
     PointAt(time_ms)                "point_at"      Reads,
+    RevisionAt(time_ms, now_ms)     "point_at"      Reads,
+    ArchiveSnapshot(ticket)         "archive_snapshot" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -139,7 +141,12 @@ pub trait Store {
     async fn conditions() -> Result<Conditions, RequestError>;
     /// Refuses or allows writes in the whole cluster.
     async fn set_read_only(request_id: RequestId, is_read_only: bool) -> Result<(), RequestError>;
-    /// Returns the log index and revision that the store had at a Unix time, if this node still has
-    /// a record of them.
+    /// Like `revision_at`, for clients of release 0.4. It returns `None` in place of a refusal.
     async fn point_at(time_ms: u64) -> Result<Option<Point>, RequestError>;
+    /// Returns the revision that the store had at a Unix time, or refuses with the reason. `now_ms`
+    /// is the caller's clock.
+    async fn revision_at(time_ms: u64, now_ms: u64) -> Result<Point, RequestError>;
+    /// Asks the leader to upload a snapshot to the archive. The caller draws a ticket, and repeats
+    /// the call until it returns the snapshot's point.
+    async fn archive_snapshot(ticket: u64) -> Result<Option<Point>, RequestError>;
 }

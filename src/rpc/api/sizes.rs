@@ -19,6 +19,7 @@ counts_nothing!(
     Option<StreamHead>,
     ImportResponse,
     Conditions,
+    Point,
     Option<Point>
 );
 

@@ -48,67 +48,67 @@ impl Service for StoreService {
         context: Context,
         request: StoreRequest,
     ) -> Result<StoreResponse, ServerError> {
-        use {StoreRequest as Request, StoreResponse as Response};
+        use {StoreRequest as Call, StoreResponse as Reply};
         let (session, deadline) = (&*self.session, Instant::now() + remaining(&context));
         Ok(match request {
-            Request::Write { request } => {
-                Response::Write(Box::pin(session.write_native(request, deadline)).await)
+            Call::Write { request } => {
+                Reply::Write(Box::pin(session.write_native(request, deadline)).await)
             }
-            Request::Range { request } => Response::Range(session.range(request, deadline).await),
-            Request::ReadTxn { request, serializable } => {
-                Response::ReadTxn(session.read_txn(request, serializable, deadline).await)
+            Call::Range { request } => Reply::Range(session.range(request, deadline).await),
+            Call::ReadTxn { request, serializable } => {
+                Reply::ReadTxn(session.read_txn(request, serializable, deadline).await)
             }
-            Request::Status {} => Response::Status(session.status()),
-            Request::Members {} => Response::Members(session.members()),
-            Request::SnapshotOpen { request } => {
-                Response::SnapshotOpen(session.snapshot_open(request, deadline).await)
+            Call::Status {} => Reply::Status(session.status()),
+            Call::Members {} => Reply::Members(session.members()),
+            Call::SnapshotOpen { request } => {
+                Reply::SnapshotOpen(session.snapshot_open(request, deadline).await)
             }
-            Request::SnapshotRead { request } => {
-                Response::SnapshotRead(session.snapshot_read(request).await)
+            Call::SnapshotRead { request } => {
+                Reply::SnapshotRead(session.snapshot_read(request).await)
             }
-            Request::StreamOpen {} => {
-                Response::StreamOpen(Box::pin(session.stream_open(deadline)).await)
+            Call::StreamOpen {} => Reply::StreamOpen(Box::pin(session.stream_open(deadline)).await),
+            Call::StreamRead { request } => {
+                Reply::StreamRead(Box::pin(session.stream_read(request)).await)
             }
-            Request::StreamRead { request } => {
-                Response::StreamRead(Box::pin(session.stream_read(request)).await)
+            Call::Cluster { request } => {
+                Reply::Cluster(Box::pin(session.cluster(request, deadline)).await)
             }
-            Request::Cluster { request } => {
-                Response::Cluster(Box::pin(session.cluster(request, deadline)).await)
+            Call::Access { request } => {
+                Reply::Access(Box::pin(session.access(request, deadline)).await)
             }
-            Request::Access { request } => {
-                Response::Access(Box::pin(session.access(request, deadline)).await)
+            Call::Lease { request } => {
+                Reply::Lease(Box::pin(session.lease(request, deadline)).await)
             }
-            Request::Lease { request } => {
-                Response::Lease(Box::pin(session.lease(request, deadline)).await)
+            Call::Defragment {} => Reply::Defragment(Box::pin(session.defragment()).await),
+            Call::Ranges { requests } => Reply::Ranges(session.ranges(requests, deadline).await),
+            Call::Writes { requests } => {
+                Reply::Writes(Box::pin(session.writes(requests, deadline)).await)
             }
-            Request::Defragment {} => Response::Defragment(Box::pin(session.defragment()).await),
-            Request::Ranges { requests } => {
-                Response::Ranges(session.ranges(requests, deadline).await)
+            Call::Actors {} => Reply::Actors(session.actors()),
+            Call::Health {} => Reply::Health(Box::pin(session.health()).await),
+            Call::Rates {} => Reply::Rates(session.rates()),
+            Call::Console {} => Reply::Console(session.console()),
+            Call::TrustsNetwork {} => Reply::TrustsNetwork(session.trusts_network()),
+            Call::PointAt { time_ms } => {
+                Reply::PointAt(Box::pin(session.point_at(time_ms, deadline)).await)
             }
-            Request::Writes { requests } => {
-                Response::Writes(Box::pin(session.writes(requests, deadline)).await)
+            Call::RevisionAt { time_ms, now_ms } => {
+                Reply::RevisionAt(Box::pin(session.revision_at(time_ms, now_ms, deadline)).await)
             }
-            Request::Actors {} => Response::Actors(session.actors()),
-            Request::Health {} => Response::Health(Box::pin(session.health()).await),
-            Request::Rates {} => Response::Rates(session.rates()),
-            Request::Console {} => Response::Console(session.console()),
-            Request::TrustsNetwork {} => Response::TrustsNetwork(session.trusts_network()),
-            Request::PointAt { time_ms } => {
-                Response::PointAt(Box::pin(session.point_at(time_ms, deadline)).await)
+            Call::ArchiveSnapshot { ticket } => {
+                Reply::ArchiveSnapshot(session.archive_snapshot(ticket))
             }
-            Request::Conditions {} => Response::Conditions(session.conditions()),
-            Request::SetReadOnly { request_id: id, is_read_only: is_on } => {
-                Response::SetReadOnly(Box::pin(session.set_read_only(id, is_on, deadline)).await)
+            Call::Conditions {} => Reply::Conditions(session.conditions()),
+            Call::SetReadOnly { request_id: id, is_read_only: is_on } => {
+                Reply::SetReadOnly(Box::pin(session.set_read_only(id, is_on, deadline)).await)
             }
-            Request::PendingMoves {} => {
-                Response::PendingMoves(Box::pin(session.pending_moves()).await)
+            Call::PendingMoves {} => Reply::PendingMoves(Box::pin(session.pending_moves()).await),
+            Call::ForeignBackups {} => Reply::ForeignBackups(session.foreign_backups()),
+            Call::Import { request_id, request } => {
+                Reply::Import(Box::pin(session.import(request_id, request, deadline)).await)
             }
-            Request::ForeignBackups {} => Response::ForeignBackups(session.foreign_backups()),
-            Request::Import { request_id, request } => {
-                Response::Import(Box::pin(session.import(request_id, request, deadline)).await)
-            }
-            Request::Watch { request } => {
-                Response::Watch(Box::pin(self.watcher.watch(request, deadline)).await)
+            Call::Watch { request } => {
+                Reply::Watch(Box::pin(self.watcher.watch(request, deadline)).await)
             }
         })
     }

@@ -1,7 +1,7 @@
 //! Derives from a listing which points can be restored, from which objects, and what may be
 //! deleted. Pure.
 
-use super::{LogName, Name};
+use super::{Listed, LogName, Name};
 use crate::types::archive::{Point, Restorable};
 
 /// The objects of an archive. Each list is sorted.
@@ -40,6 +40,12 @@ impl FromIterator<(Name, u64)> for Catalog {
     }
 }
 
+impl FromIterator<Listed> for Catalog {
+    fn from_iter<I: IntoIterator<Item = Listed>>(objects: I) -> Self {
+        objects.into_iter().map(|it| (it.name, it.bytes)).collect()
+    }
+}
+
 impl Catalog {
     /// Returns the log objects that end after `index`.
     pub fn after(&self, index: u64) -> &[(LogName, u64)] {
@@ -68,17 +74,6 @@ impl Catalog {
             chains.push(Chain { range: Restorable { from, to }, last });
         }
         chains
-    }
-
-    /// Returns the snapshot that a restore to `time_ms` starts from, if there is anything before
-    /// it.
-    pub fn oldest_needed(&self, time_ms: u64) -> Option<Point> {
-        self.snapshots
-            .iter()
-            .take_while(|it| it.time_ms <= time_ms)
-            .last()
-            .copied()
-            .filter(|base| self.before(*base).iter().any(|it| !it.is_empty()))
     }
 
     /// Returns the objects that are not needed from `base` on. The snapshots come first, so that an
@@ -141,8 +136,10 @@ mod tests {
             let (catalog, time): (Catalog, _) =
                 (names.iter().map(|name| (*name, 1)).collect(), seed % 120);
             let deleted = catalog
-                .oldest_needed(time)
-                .map(|base| catalog.before(base).concat())
+                .snapshots
+                .iter()
+                .rfind(|it| it.time_ms <= time)
+                .map(|base| catalog.before(*base).concat())
                 .unwrap_or_default();
             names.retain(|name| !deleted.contains(name));
             let left = restorable(&names);

@@ -4,15 +4,17 @@
 //!   URL/STORE-ID/log/LAST-FIRST-POINT    the entries FIRST to LAST; POINT is INDEX-REVISION-TIME
 //!   URL/STORE-ID/part/POINT-NUMBER       pieces of a snapshot stream
 //!   URL/STORE-ID/snapshot/POINT          its head, written after all parts
+//!   URL/STORE-ID/writer                  the claim of the member that uploads
 //! ```
 //!
 //! # Invariants
 //! - An object is a few MiB at most, unless one entry is larger, and is written by one request.
-//! - The contents under a name never change. All members have the same committed entries, so
-//!   overlapping objects are harmless and writers need no lock.
+//! - The contents under a name never change, except for the claim. All members have the same
+//!   committed entries, so their objects may overlap.
 //! - A listing alone shows what can be restored.
 
 mod catalog;
+mod claim;
 #[cfg(not(simulation))]
 mod http;
 mod name;
@@ -33,6 +35,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use catalog::{Catalog, Chain};
+pub use claim::Claim;
 pub use name::{LogName, Name};
 pub use object::{LogObject, Manifest, TimelineMark};
 pub use restore::{Recovered, Target};
@@ -91,6 +94,42 @@ pub struct Archive {
     pub store: StoreId,
     /// Encrypts the objects that are written, and decrypts those that are read.
     key: Option<Arc<ClusterKey>>,
+}
+
+/// An object as a listing shows it.
+#[derive(Clone, Copy, Debug)]
+pub struct Listed {
+    pub name: Name,
+    pub bytes: u64,
+    /// A checksum of its entity tag, which changes when the object is overwritten.
+    pub version: u32,
+    /// When it was written, in seconds since 1970 by the store's clock.
+    pub modified_s: u64,
+}
+
+/// Fails if a URL cannot work with this environment. It sends no request, because a node must
+/// start during an outage of the bucket.
+pub fn check_usable(url: &ArchiveUrl) -> Result<(), StorageError> {
+    let reason = match Bucket::open(url) {
+        Ok(bucket) if bucket.directory.as_ref().is_some_and(|it| it.is_file()) => {
+            "it is a file; give a directory".to_owned()
+        }
+        Ok(_) => return Ok(()),
+        Err(ArchiveError::Unavailable { reason, .. }) => reason,
+        Err(error) => error.to_string(),
+    };
+    Err(StorageError::io(
+        "archive to",
+        std::path::Path::new(&url.to_string()),
+        std::io::Error::other(reason),
+    ))
+}
+
+impl ArchiveError {
+    /// Returns whether an object is sealed, and no key was given.
+    pub fn lacks_key(&self) -> bool {
+        matches!(self, Self::Damaged { reason, .. } if reason == object::NO_KEY)
+    }
 }
 
 impl Bucket {
@@ -177,11 +216,16 @@ impl Archive {
 
     /// Lists all objects.
     pub async fn catalog(&self) -> Result<Catalog, ArchiveError> {
+        Ok(self.listing(0).await?.into_iter().collect())
+    }
+
+    /// Lists all snapshots, and the log objects that end at `index` or later.
+    pub async fn listing(&self, index: u64) -> Result<Vec<Listed>, ArchiveError> {
         // List snapshots first, so that the log before a listed snapshot is not mistaken for a gap.
         let mut names = self.list("snapshot", 0).await?;
         names.extend(self.list("part", 0).await?);
-        names.extend(self.list("log", 0).await?);
-        Ok(names.into_iter().collect())
+        names.extend(self.list("log", index).await?);
+        Ok(names)
     }
 
     /// Lists the snapshots and log objects that end at `index` or later.
@@ -260,8 +304,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns names and sizes. Other objects are ignored, and never deleted.
-    async fn list(&self, kind: &str, index: u64) -> Result<Vec<(Name, u64)>, ArchiveError> {
+    /// Objects with other names are ignored, and never deleted.
+    async fn list(&self, kind: &str, index: u64) -> Result<Vec<Listed>, ArchiveError> {
         let (directory, mut names) = (self.bucket.prefix.clone().join(kind), Vec::new());
         let mut listing = self
             .bucket
@@ -269,10 +313,16 @@ impl Archive {
             .list_with_offset(Some(&directory), &directory.clone().join(format!("{index:020}")));
         while let Some(object) = listing.try_next().await.map_err(self.bucket.failed(&directory))? {
             let name = object.location.filename().and_then(|file| Name::parse(kind, file));
-            names.extend(
-                name.filter(|name| self.path(*name) == object.location)
-                    .map(|name| (name, object.size)),
-            );
+            names.extend(name.filter(|name| self.path(*name) == object.location).map(|name| {
+                Listed {
+                    name,
+                    bytes: object.size,
+                    version: crc32fast::hash(
+                        object.e_tag.as_deref().unwrap_or_default().as_bytes(),
+                    ),
+                    modified_s: object.last_modified.timestamp().try_into().unwrap_or(0),
+                }
+            }));
         }
         Ok(names)
     }

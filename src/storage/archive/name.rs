@@ -21,6 +21,14 @@ pub struct LogName {
 }
 
 impl Name {
+    /// Returns the last log index that the object covers.
+    pub fn index(self) -> u64 {
+        match self {
+            Self::Snapshot(point) | Self::Part(point, _) => point.index,
+            Self::Log(log) => log.last,
+        }
+    }
+
     pub(super) fn parse(kind: &str, file: &str) -> Option<Self> {
         let numbers: Option<Vec<u64>> =
             file.split('-').map(|it| it.parse().ok().filter(|it| *it < u64::MAX)).collect();

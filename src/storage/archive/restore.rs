@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 use super::object::NO_KEY;
-use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Manifest, Name, times};
+use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Manifest, Name};
 use crate::consensus::entry_to_openraft;
 use crate::storage::snapshot::{SnapshotReader, encode_head};
 use crate::storage::state::HistoryPins;
@@ -38,6 +38,11 @@ pub enum Target {
     /// The last point at or before this time, in milliseconds since 1970.
     Time(u64),
     Revision(u64),
+    /// The log entry that a time has led to.
+    Entry {
+        index: u64,
+        time_ms: u64,
+    },
 }
 
 /// A state in a temporary directory.
@@ -57,6 +62,7 @@ impl Target {
     fn offset(self, point: Point) -> i128 {
         match self {
             Self::End => i128::from(point.index) - i128::from(u64::MAX),
+            Self::Entry { index, .. } => i128::from(point.index) - i128::from(index),
             Self::Time(time_ms) => i128::from(point.time_ms) - i128::from(time_ms),
             Self::Revision(revision) => i128::from(point.revision) - i128::from(revision),
         }
@@ -72,6 +78,10 @@ impl Archive {
         scratch: &Path,
         progress: Progress<'_>,
     ) -> Result<Recovered, ArchiveError> {
+        let target = match target {
+            Target::Time(time_ms) => self.entry_at(catalog, time_ms).await?,
+            other => other,
+        };
         let (base, logs) = self.plan(catalog, target)?;
         let mut recovered = Recovered::empty(scratch, ClusterId(self.store.0), base)?;
         let loaded = recovered
@@ -168,8 +178,7 @@ impl Archive {
         })?;
         let (mut logs, mut reached, mut last) = (Vec::new(), base, base.index);
         for log in catalog.path(base.index) {
-            // Only the entries show where a time ends, so the replay decides how many it needs.
-            if target.offset(reached) >= 0 && !matches!(target, Target::Time(_)) {
+            if target.offset(Point { index: last, ..reached }) >= 0 {
                 break;
             }
             (reached, last) = (reached.max(log.point), log.last);
@@ -177,7 +186,9 @@ impl Archive {
         }
         let is_continued = catalog.snapshots.iter().any(|it| base < *it && it.index <= last);
         match catalog.after(last).first() {
-            _ if target.offset(reached) >= 0 || is_continued => Ok((base, logs)),
+            _ if target.offset(Point { index: last, ..reached }) >= 0 || is_continued => {
+                Ok((base, logs))
+            }
             Some((next, _)) => Err(refused(format!(
                 "the entries {} to {} are missing before {}",
                 last + 1,
@@ -320,7 +331,7 @@ impl Recovered {
             pending.extend(entries.into_iter().filter(|entry| entry.log_id.index >= next));
             for mark in &marks[marks.partition_point(|mark| mark.point.index < next)..] {
                 match target {
-                    Target::Time(time_ms) if mark.point.time_ms > time_ms => break,
+                    Target::Entry { index, .. } if mark.point.index > index => break,
                     Target::Revision(revision) if mark.point.revision >= revision => {
                         return self.step_to(pending, Point { revision, ..mark.point }).await;
                     }
@@ -337,77 +348,18 @@ impl Recovered {
             next = name.last + 1;
             let last = match target {
                 Target::End => name.last,
-                // Entries with a time of their own do not depend on a later point.
-                Target::Time(_)
-                    if pending
-                        .iter()
-                        .find(times::has_commands)
-                        .and_then(times::time_of)
-                        .is_some() =>
-                {
-                    0
-                }
+                Target::Entry { index, .. } => index,
                 _ => certain,
             };
             self.apply_up_to(&mut pending, last).await?;
-            if let Target::Time(time_ms) = target
-                && self.apply_before(&mut pending, time_ms, name).await?
-            {
-                let following = fetched.next().await.and_then(|(_, object)| object.ok());
-                pending.extend(
-                    following
-                        .into_iter()
-                        .flat_map(|(_, it)| it.entries)
-                        .filter(|it| it.log_id.index >= next),
-                );
-                let points = logs[done..]
-                    .iter()
-                    .map(|log| log.point)
-                    .filter(|it| it.index > self.point.index);
-                let later =
-                    pending.iter().filter_map(times::time_of).chain(points.map(|it| it.time_ms));
-                return self.check_clock(later, time_ms);
-            }
             progress(done as u64 + 1, logs.len() as u64);
         }
         self.point.revision = self.revision();
+        if let Target::Entry { index, time_ms } = target {
+            self.point = Point { index, time_ms, ..self.point };
+        }
         let Target::Revision(revision) = target else { return Ok(()) };
         self.step_to(pending, Point { revision, ..self.point }).await
-    }
-
-    /// Applies the entries that were proposed before `time_ms`. Returns whether that time has been
-    /// reached within the object `name`.
-    async fn apply_before(
-        &mut self,
-        pending: &mut Vec<LogEntry>,
-        time_ms: u64,
-        name: LogName,
-    ) -> Result<bool, StorageError> {
-        if let Some((index, time_ms)) = times::last_before(pending, time_ms) {
-            self.apply_up_to(pending, index).await?;
-            self.point = Point { index, revision: self.revision(), time_ms };
-        }
-        Ok(match pending.iter().find(times::has_commands) {
-            Some(entry) => times::time_of(entry).is_some() || name.point.time_ms >= time_ms,
-            None => name.point.time_ms == time_ms,
-        })
-    }
-
-    /// Fails if the history after this point has times before `time_ms` too.
-    fn check_clock(
-        &self,
-        later: impl Iterator<Item = u64>,
-        time_ms: u64,
-    ) -> Result<(), ArchiveError> {
-        if !times::went_back(later, time_ms) {
-            return Ok(());
-        }
-        let reason = format!(
-            "that time is ambiguous, because a leader's clock jumped after revision {}; give a \
-             revision instead",
-            self.revision()
-        );
-        Err(ArchiveError::Unreachable { reason, nearest: Some(self.point) })
     }
 
     async fn apply_up_to(

@@ -6,6 +6,7 @@
 //! "backlog"  envelope 1 of `BackfillMark`, during a backfill. Not in snapshots
 //! "tables"   envelope 1 of `TablesRecord`, written with every transaction. Not in snapshots
 //! "roster"   see `node_registry`
+//! "times"    see `times`
 //! ```
 //!
 //! There are no other keys. An unknown key was written by a newer release and may mean that the
@@ -19,6 +20,8 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::node_registry::NODE_REGISTRY_KEY;
+use super::times::TIMES_KEY;
 use super::{LayoutError, TableId};
 use crate::machine::Forgotten;
 use crate::storage::envelope::{self, EnvelopeError};
@@ -49,7 +52,7 @@ pub(crate) fn is_local(key: &[u8]) -> bool {
 
 /// Refuses a key that this release does not know.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), LayoutError> {
-    if [META_KEY, BACKLOG_KEY, TABLES_KEY, super::node_registry::NODE_REGISTRY_KEY].contains(&key) {
+    if [META_KEY, BACKLOG_KEY, TABLES_KEY, NODE_REGISTRY_KEY, TIMES_KEY].contains(&key) {
         return Ok(());
     }
     let newest = LAYOUT_VERSION;

@@ -9,6 +9,7 @@
 //! | `members`    | node ID, `u64`                     | its published addresses                  |
 //! | `meta`       | `state`                            | how far the state is applied             |
 //! | `meta`       | `roster`                           | assigned node IDs, joins, incarnations   |
+//! | `meta`       | `times`                            | when the recent revisions were proposed  |
 //! | `access`     | kind, name                         | a user, a role or an access key          |
 //! | `tombstones` | as `history`                       | the tombstones of staged deletes         |
 //! | `signatures` | date, `u64`; signature             | the response to a signed request         |
@@ -42,6 +43,7 @@ pub(crate) mod sealed_record;
 pub(crate) mod sessions;
 pub(crate) mod signatures;
 mod table_id;
+pub(crate) mod times;
 pub(crate) mod version;
 
 pub(crate) use table_id::TableId;

@@ -25,6 +25,7 @@ use super::snapshots::export::{Export, Isolation};
 use super::snapshots::load::load_current;
 use super::snapshots::loader::Loader;
 use super::snapshots::save::{remove_leftovers, save};
+use crate::machine::times::TimeIndex;
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
 use crate::storage::directory::is_initialized;
@@ -114,6 +115,11 @@ impl StateStore {
     /// `None` if the entry is not applied yet or is too old.
     pub fn hash_at(&self, index: u64) -> Option<StateHash> {
         self.core.head().hashes.get(index)
+    }
+
+    /// Returns when the recent revisions were proposed.
+    pub fn times(&self) -> Arc<TimeIndex> {
+        Arc::clone(&self.core.head().position.times)
     }
 
     /// Subscribes to the last entry that is durable in the state. The log may be purged up to it.

@@ -36,13 +36,15 @@ declare! {
     BACKUPS_FAILED[] = counter("chainfire_backups_failed_total")
         "Scheduled backups that failed, or whose command failed.";
     ARCHIVE_LAG[] = gauge("chainfire_archive_lag_seconds", Unit::Seconds)
-        "Age of the oldest change of keys that the archive cannot restore; 0 if there is none.";
+        "Age of the oldest change of keys that the archive cannot restore, less the upload interval; 0 if there is none.";
     ARCHIVE_LAST[] = gauge("chainfire_archive_last_point_seconds", Unit::Seconds)
         "The archive's last restorable point, in Unix time; 0 if there is none.";
     ARCHIVE_FAILING[] = gauge("chainfire_archive_failing", Unit::Count)
         "1 while requests to the archive fail.";
     ARCHIVE_GAPS[] = counter("chainfire_archive_gaps_total")
-        "Gaps in the archive that this node has closed with a snapshot.";
+        "Times that this node has found a gap, or lost or damaged objects, in the archive.";
+    ARCHIVE_FORKS[] = counter("chainfire_archive_forks_total")
+        "Times that this node has found another cluster's writes in its archive directory.";
     LOG_LINES_DROPPED[] = counter("chainfire_log_lines_dropped_total")
         "Log lines that were dropped because standard error could not be written.";
 }

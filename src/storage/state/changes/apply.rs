@@ -35,6 +35,7 @@ use crate::storage::state::memory::change_hash::ChangeHasher;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::read::view::View;
 use crate::storage::state::shared::state_core::{StateCore, exceeds};
+use crate::types::command::wall_time_ms;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
 use crate::types::{LogCommand, LogId, LogOperation, MembershipConfig, Operation, StateHash};
@@ -181,6 +182,8 @@ struct Effect {
     leader_time_ms: u64,
     /// The format of the command, if there is one.
     format: Option<u8>,
+    /// The leader's wall time, if the command has one.
+    wall_time_ms: Option<u64>,
 }
 
 impl<'a> Applier<'a> {
@@ -223,6 +226,7 @@ impl<'a> Applier<'a> {
         let in_progress = (count > 1).then(|| core.begin_entry());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
+            let wall_time_ms = command.ok().and_then(wall_time_ms);
             let command = command.and_then(LogCommand::decode);
             let (command, format) = command.map_err(|source| StorageError::UnreadableCommand {
                 index: log_id.index,
@@ -230,7 +234,7 @@ impl<'a> Applier<'a> {
             })?;
             let (response, effect) = self.evaluate(format, &command)?;
             responses.push(response);
-            self.publish(log_id, effect, responses.len() == count)?;
+            self.publish(log_id, Effect { wall_time_ms, ..effect }, responses.len() == count)?;
         }
         if let Some(in_progress) = in_progress {
             core.end_entry(in_progress);
@@ -309,7 +313,7 @@ impl<'a> Applier<'a> {
         let leader_time_ms = command.leader_time_ms;
         Ok((
             applied.response,
-            Effect { changes, membership: None, leader_time_ms, format: Some(format) },
+            Effect { changes, leader_time_ms, format: Some(format), ..Effect::default() },
         ))
     }
 
@@ -338,6 +342,10 @@ impl<'a> Applier<'a> {
         let position = &mut head.position;
         position.leader_time_ms = self.leader_time_ms;
         position.hash = self.hash;
+        position.record_time(log_id.term, effect.wall_time_ms);
+        if position.compact_revision > self.view.compact_revision {
+            std::sync::Arc::make_mut(&mut position.times).compact(position.compact_revision);
+        }
         if let Some(membership) = effect.membership {
             position.membership = membership;
         }

@@ -107,6 +107,7 @@ fn write(
         }
         None => before.compaction,
     };
+    writer.write_times(&frozen.position.times)?;
     writer.write_meta(&frozen.position.to_meta(compaction))?;
     crash_point("state.before_commit");
     writer.commit()?;

@@ -237,6 +237,7 @@ impl CompactedCopy {
             writer.write_generation(&generation.read())?;
         }
         if last.applied > held {
+            writer.write_times(&last.times)?;
             writer.write_meta(&last.to_meta(self.compaction))?;
         }
         writer.commit()

@@ -8,6 +8,7 @@ use super::chain::{Link, link};
 
 use super::put::{Slot, WriteBuffers};
 use super::tables::Tables;
+use crate::machine::times::TimeIndex;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::layout::history::{HistoryRecord, encode_history_record};
@@ -23,6 +24,7 @@ use crate::storage::layout::sessions::{
     ResponseRecord, ResponseSlot, SessionRecord, decode_session, encode_client, encode_session,
 };
 use crate::storage::layout::signatures::encode_signature_key;
+use crate::storage::layout::times::{TIMES_KEY, encode_times};
 use crate::storage::layout::version::{VersionRecord, encode_revision};
 use crate::storage::state::memory::memtable::{Contents, MemoryRecord};
 use crate::storage::state::memory::session_delta::SessionDelta;
@@ -142,6 +144,18 @@ impl<'a> TableWriter<'a> {
             None => drop(self.delete(Table::Meta, BACKLOG_KEY)?),
         }
         self.put(Table::Meta, META_KEY, &encode_meta(meta))
+    }
+
+    /// Writes the time index, if it has changed. An empty one has no record, as in release 0.4.
+    pub(crate) fn write_times(&mut self, times: &TimeIndex) -> Result<(), StorageError> {
+        let encoded = times.revision().map(|_| encode_times(times));
+        if self.tables.table(Table::Meta).peek(&self.txn, TIMES_KEY)? == encoded.as_deref() {
+            return Ok(());
+        }
+        match encoded {
+            Some(encoded) => self.put(Table::Meta, TIMES_KEY, &encoded),
+            None => self.delete(Table::Meta, TIMES_KEY).map(drop),
+        }
     }
 
     /// Puts a record.

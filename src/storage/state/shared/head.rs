@@ -8,6 +8,7 @@ use crate::consensus::{
     membership_to_openraft,
 };
 use crate::machine::Forgotten;
+use crate::machine::times::{Stamp, TimeIndex};
 use crate::storage::StorageError;
 use crate::storage::layout::members::MemberRecord;
 use crate::storage::layout::meta::{CompactionProgress, StateMeta, removable_revision};
@@ -45,6 +46,8 @@ pub(crate) struct Position {
     /// The staged deletes, which are visible but not fully written, in revision order.
     pub(crate) deletes: Arc<Vec<StagedDelete>>,
     pub(crate) forgotten: Forgotten,
+    /// It has a record of its own, so it is not part of [`StateMeta`].
+    pub(crate) times: Arc<TimeIndex>,
 }
 
 impl Position {
@@ -63,6 +66,7 @@ impl Position {
             hash: meta.hash,
             deletes: Arc::clone(&meta.deletes),
             forgotten: meta.forgotten,
+            times: Arc::default(),
         })
     }
 
@@ -80,6 +84,23 @@ impl Position {
             compaction,
             deletes: Arc::clone(&self.deletes),
             backfill: None,
+        }
+    }
+
+    /// Records the wall time of the command that led here. If it has none and made a revision, no
+    /// earlier period has a known end.
+    pub(crate) fn record_time(&mut self, term: u64, wall_time_ms: Option<u64>) {
+        let (revision, known) = (self.revision, self.times.revision());
+        match wall_time_ms {
+            _ if known == Some(revision) => {}
+            Some(time_ms) => Arc::make_mut(&mut self.times).push(Stamp::new(
+                revision,
+                term,
+                time_ms,
+                self.leader_time_ms,
+            )),
+            None if known.is_some() => self.times = Arc::default(),
+            None => {}
         }
     }
 

@@ -343,6 +343,10 @@ impl MissedFlushes {
             self.flushed = Vec::new();
             return;
         }
+        // Only the last time index is written.
+        if let Some((_, previous)) = self.flushed.last_mut() {
+            previous.times = Arc::default();
+        }
         self.flushed.push((Arc::clone(&frozen.generation), frozen.position.clone()));
     }
 }

@@ -8,6 +8,7 @@ use heed::RoTxn;
 use crate::storage::environment::Durability;
 use crate::storage::layout::leases::{StoredLeases, decode_leased_key};
 use crate::storage::layout::members::{decode_member, decode_node};
+use crate::storage::layout::times::{TIMES_KEY, decode_times};
 
 use crate::storage::layout::sessions::{decode_client, decode_session};
 use crate::storage::layout::signatures::{decode_signature, decode_signature_key};
@@ -96,13 +97,15 @@ pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
         layout::access::load(&mut access, key, value).map_err(corrupt(Table::Access))?;
     }
     let node_registry = tables.node_registry(reader.txn())?;
+    let times = tables.get(reader.txn(), Table::Meta, TIMES_KEY)?.map(decode_times).transpose();
+    let times = Arc::new(times.map_err(corrupt(Table::Meta))?.unwrap_or_default());
     drop(reader);
     let mut hashes = RecentHashes::default();
     if let Some(applied) = meta.applied {
         hashes.push(applied.index, meta.hash);
     }
     let head = Head {
-        position: Position::from_meta(&meta, &tables)?,
+        position: Position { times, ..Position::from_meta(&meta, &tables)? },
         members,
         access: Arc::new(access),
         node_registry: Arc::new(node_registry),

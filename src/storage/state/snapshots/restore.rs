@@ -57,6 +57,8 @@ pub(crate) fn restore(
         let format_in_use = file.header().format_in_use();
         let node_registry = NodeRegistry { last_node_id, format_in_use, ..NodeRegistry::default() };
         writer.put(Table::Meta, NODE_REGISTRY_KEY, &encode_node_registry(&node_registry.into()))?;
+        // The old cluster may have continued after its last recorded time.
+        writer.write_times(&Default::default())?;
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;
         if revision_bump > 0 {

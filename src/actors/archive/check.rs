@@ -1,0 +1,185 @@
+//! Gathers the evidence for the status: lists the archive, and reads its objects back.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Archiver;
+use super::inventory::{Inventory, State};
+use super::record::Incident;
+use crate::storage::archive::times::replicated_time_of;
+use crate::storage::archive::{Archive, ArchiveError, Chain, LogName, LogObject, Manifest, Name};
+use crate::types::archive::Point;
+use crate::types::snapshot_stream::StreamPiece;
+
+/// The interval between two checks, plus a second for so many current objects.
+const CHECK_INTERVAL_S: u64 = 60;
+const LISTED_PER_SECOND: u64 = 200;
+
+/// The interval between two listings of the whole log.
+pub(super) const FULL_LISTING_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// The current objects are read again as often as these average rates allow, and at least daily.
+const REREAD_BYTES_PER_SECOND: u64 = 4 << 10;
+const REREAD_SECONDS_PER_OBJECT: u64 = 4;
+const REREAD_INTERVAL_MAX_S: u64 = 86_400;
+
+/// How long one check reads. The next one continues.
+const READING_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The state of the checks during one leadership.
+#[derive(Default)]
+pub(super) struct Checks {
+    pub(super) inventory: Inventory,
+    /// What was restorable at the last check, and so must still be.
+    chains: Vec<Chain>,
+    reported: BTreeSet<Name>,
+    /// Whether a loss has been reported, and may not be mended yet.
+    pub(super) has_loss: bool,
+    listed_all: Option<Instant>,
+    /// When the current objects had all been read.
+    read_all: Option<Instant>,
+}
+
+impl Checks {
+    pub(super) fn interval(&self) -> Duration {
+        Duration::from_secs(CHECK_INTERVAL_S + self.inventory.current_size().0 / LISTED_PER_SECOND)
+    }
+
+    /// Announces that the objects before `base` may disappear.
+    pub(super) fn expect_expiry(&mut self, base: Point) {
+        self.chains.retain(|chain| chain.last >= base.index);
+        self.chains.iter_mut().for_each(|it| it.range.from = it.range.from.max(base));
+        self.listed_all = None;
+    }
+
+    fn reread_interval(&self) -> Duration {
+        let (objects, bytes) = self.inventory.current_size();
+        let seconds = objects * REREAD_SECONDS_PER_OBJECT + bytes / REREAD_BYTES_PER_SECOND;
+        Duration::from_secs(seconds.min(REREAD_INTERVAL_MAX_S))
+    }
+}
+
+impl Archiver {
+    pub(super) async fn list(
+        &self,
+        archive: &Archive,
+        checks: &mut Checks,
+    ) -> Result<(), ArchiveError> {
+        let is_recent = checks.listed_all.is_some_and(|at| at.elapsed() < FULL_LISTING_INTERVAL);
+        let (start, tail) =
+            (if is_recent { checks.inventory.recent_start() } else { 0 }, self.tail());
+        let listing = archive.listing(start).await?;
+        checks.inventory.update(listing, start, Instant::now());
+        if start == 0 {
+            checks.listed_all = Some(Instant::now());
+        }
+        self.assess(archive, checks, tail);
+        Ok(())
+    }
+
+    pub(super) async fn read_back(
+        &self,
+        archive: &Archive,
+        checks: &mut Checks,
+    ) -> Result<(), ArchiveError> {
+        if checks.read_all.is_some_and(|at| at.elapsed() >= checks.reread_interval()) {
+            checks.inventory.forget_reads();
+            checks.read_all = None;
+        }
+        let (began, mut unread) = (Instant::now(), checks.inventory.unread().into_iter());
+        while began.elapsed() < READING_TIME_MAX {
+            let Some(name) = unread.next() else {
+                checks.read_all.get_or_insert(began);
+                break;
+            };
+            let state = match self.read(archive, &mut checks.inventory, name).await {
+                Ok(()) => State::Intact,
+                // It was sealed before encryption was turned off.
+                Err(error) if error.lacks_key() => {
+                    if let Name::Snapshot(point) = name {
+                        checks
+                            .inventory
+                            .snapshots
+                            .entry(point)
+                            .and_modify(|it| it.is_sealed = Some(true));
+                    }
+                    State::Intact
+                }
+                Err(error @ ArchiveError::Damaged { .. }) => {
+                    tracing::warn!(%error, "cannot read an object of the archive back");
+                    State::Damaged
+                }
+                Err(error) => return Err(error),
+            };
+            checks.inventory.set(name, state);
+        }
+        self.assess(archive, checks, None);
+        Ok(())
+    }
+
+    async fn read(
+        &self,
+        archive: &Archive,
+        inventory: &mut Inventory,
+        name: Name,
+    ) -> Result<(), ArchiveError> {
+        let point = match name {
+            Name::Log(_) => return archive.get::<LogObject>(name).await.map(drop),
+            Name::Part(..) => return archive.get::<Vec<StreamPiece>>(name).await.map(drop),
+            Name::Snapshot(point) => point,
+        };
+        let (Manifest { parts, .. }, is_sealed) = archive.get(name).await?;
+        let next = inventory.listed().after(point.index).first().map(|(log, _)| *log);
+        let Some(snapshot) = inventory.snapshots.get_mut(&point) else { return Ok(()) };
+        if let (None, Some(next)) = (snapshot.is_sealed, next) {
+            let (age, now) = (self.age_of(archive, point, next).await, Instant::now());
+            snapshot.age = (snapshot.age_at(now).max(age.unwrap_or_default()), now);
+        }
+        (snapshot.parts, snapshot.is_sealed) = (parts, Some(is_sealed));
+        Ok(())
+    }
+
+    /// Returns the replicated time that has passed since a command after the snapshot. That clock
+    /// never outruns real time.
+    async fn age_of(&self, archive: &Archive, snapshot: Point, next: LogName) -> Option<Duration> {
+        let (LogObject { entries, .. }, _) = archive.get(Name::Log(next)).await.ok()?;
+        let later = entries.iter().filter(|entry| entry.log_id.index > snapshot.index);
+        let then_ms = later.rev().find_map(replicated_time_of)?;
+        Some(Duration::from_millis(self.handles.raft.replicated_time_ms().checked_sub(then_ms)?))
+    }
+
+    /// Publishes what is restorable, and reports what no longer is. `tail` is from before the listing.
+    fn assess(&self, archive: &Archive, checks: &mut Checks, tail: Option<LogName>) {
+        let (catalog, unusable) = (checks.inventory.usable(), checks.inventory.unusable());
+        let (chains, progress) = (catalog.chains(), &self.record().progress);
+        let is_lost = |old: &&Chain| {
+            !chains
+                .iter()
+                .any(|it| it.range.from.index <= old.range.from.index && old.last <= it.last)
+        };
+        // What a new leader knew as a follower may have expired since, but not all of it.
+        let emptied = progress.lock().chains.last().copied().filter(|_| chains.is_empty());
+        let lost = checks.chains.iter().find(is_lost).copied().or(emptied).map(
+            |Chain { range, .. }| {
+                format!(
+                    "{} has lost objects between {} and {}",
+                    archive.url(),
+                    range.from,
+                    range.to
+                )
+            },
+        );
+        let damaged = unusable.difference(&checks.reported).next();
+        let damaged =
+            damaged.map(|name| format!("{} is damaged or missing", archive.url_of(*name)));
+        if let Some(loss) = damaged.or(lost) {
+            progress.lock().snapshot_error = Some(loss.clone());
+            checks.has_loss = true;
+            self.report(Incident::Loss, loss);
+        }
+        progress.lock().set_listed(&catalog, tail);
+        (checks.chains, checks.reported) = (chains, unusable);
+    }
+}
