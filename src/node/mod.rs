@@ -59,6 +59,8 @@ mod tls;
 
 pub use error::{HealError, JoinError, StartError};
 pub use handle::Node;
+#[cfg(all(feature = "cli", feature = "archive"))]
+pub(crate) use restore::restored_cluster_id;
 pub use restore::{
     REVISION_STEP, RestoreError, Restored, detach_copy, restore_new_cluster, restore_new_member,
     save_from_data_dir,

@@ -156,7 +156,11 @@ fn create_directory(
 
 /// Derives the ID of a restored cluster. Initial members with the same list, file and step have the
 /// same state and get the same ID, which no other cluster has.
-fn restored_cluster_id(initial: ClusterId, digest: &[u8; 32], revision_bump: u64) -> ClusterId {
+pub(crate) fn restored_cluster_id(
+    initial: ClusterId,
+    digest: &[u8; 32],
+    revision_bump: u64,
+) -> ClusterId {
     let mut hasher = Sha256::new();
     hasher.update(RESTORED_DOMAIN);
     hasher.update(initial.0.to_be_bytes());

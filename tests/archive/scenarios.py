@@ -92,33 +92,6 @@ def any_point(cluster):
     return f"{len(expected)} points"
 
 
-def second_restore(cluster):
-    client = cluster.begin("abc")
-    early = client.call("Put", key=b"k")["header"]["revision"]
-    client.call("Put", key=b"k")
-    url = cluster.wait_archived()["url"]
-
-    def restore_all(*options):
-        cluster.kill()
-        for member in cluster.members:
-            shutil.rmtree(member.data)
-            flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={cluster.initial()}"]
-            printed = cluster.command("snapshot", "restore", url, KEY, "--new-cluster", *flags, *options)
-        return re.search(r"revisions will repeat: .*--bump-revision (\d+)", printed)
-
-    expect(not restore_all(), "the first restore warns")
-    cluster.start()
-    cluster.wait_archived()
-    used = revision_of(client)
-    warning = restore_all(f"--to-revision={early}")
-    expect(warning, "the second restore does not warn")
-    expect_equal(warning[1], "2000000000", "the suggested bump")
-    expect("restored node" in warning.string[: warning.start()], "the warning precedes the progress lines")
-    expect(not restore_all(f"--to-revision={early}", f"--bump-revision={warning[1]}"), "the suggested bump warns")
-    cluster.start()
-    expect(revision_of(client) > used, "revisions repeat")
-
-
 def sudden_loss(cluster):
     """The leader is lost under writes, and soon all the others."""
     cluster.begin("abc")
@@ -173,8 +146,7 @@ def bad_objects(cluster):
     refused(cluster.restore, KEY, saying="try its newest file first")
     later.unlink()
     refused(cluster.restore, KEY, "--to-time=1h ago", saying="point is revision 1 at")
-    for beyond in (f"--to-time={now()}", "--to-revision=5"):
-        refused(cluster.restore, KEY, beyond, saying="point is revision 4 at")
+    refused(cluster.restore, KEY, "--to-revision=5", saying="point is revision 4 at")
     refused(cluster.command, "snapshot", "restore", cluster.url, KEY, "--data-dir=a.etcd", saying="not empty")
     log.unlink()
     refused(cluster.restore, KEY, saying=f"{after.name}; the nearest restorable point is revision 2 at")

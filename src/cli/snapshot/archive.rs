@@ -1,21 +1,38 @@
 //! Reads an archive wherever a snapshot file is accepted, and implements `snapshot list`.
 
 use std::io::{self, Write};
+use std::ops::Deref;
 use std::path::Path;
 
 use bytesize::ByteSize;
 use serde_json::json;
 
+use super::cleanup::Scratch;
 use super::input::RestorePointArguments;
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::config::ArchiveUrl;
-use crate::node::REVISION_STEP;
 use crate::storage::SnapshotFile;
 use crate::storage::archive::{Archive, ArchiveError, Bucket, Catalog, Recovered, Target};
-use crate::types::StoreId;
+
+/// The number of directories that an error names.
+const SUGGESTIONS_MAX: usize = 10;
+
+/// A state that is removed from the disk when it is dropped, and by a signal.
+pub(in crate::cli) struct Rebuilt {
+    recovered: Recovered,
+    _scratch: Scratch,
+}
+
+impl Deref for Rebuilt {
+    type Target = Recovered;
+
+    fn deref(&self) -> &Recovered {
+        &self.recovered
+    }
+}
 
 impl From<ArchiveError> for CommandError {
     fn from(error: ArchiveError) -> Self {
@@ -28,26 +45,50 @@ async fn find_all(
     url: &ArchiveUrl,
     key: Option<&ClusterKey>,
 ) -> Result<Vec<(Archive, Catalog)>, CommandError> {
-    let mut found = Vec::new();
-    for archive in Bucket::open(url)?.archives(key).await? {
-        let catalog = archive.catalog().await?;
+    find_in(&Bucket::open(url)?, url, key, None).await
+}
+
+/// With a target, the catalogs have only what it needs.
+async fn find_in(
+    bucket: &Bucket,
+    url: &ArchiveUrl,
+    key: Option<&ClusterKey>,
+    target: Option<Target>,
+) -> Result<Vec<(Archive, Catalog)>, CommandError> {
+    let (mut archives, mut found) = (bucket.archives(key).await?, Vec::new());
+    if archives.is_empty() {
+        archives.push(bucket.renamed_archive(key).await?);
+    }
+    for archive in archives {
+        let catalog = match target {
+            Some(target) => archive.catalog_for(target).await?,
+            None => archive.catalog().await?,
+        };
         found.extend((catalog.bytes > 0).then_some((archive, catalog)));
     }
     found.sort_by_key(|(_, catalog)| catalog.snapshots.last().map(|it| it.time_ms));
-    if found.is_empty() {
-        Err(CommandError::Refused(format!("{url} holds no archive; check the URL")))
-    } else {
-        Ok(found)
+    if !found.is_empty() {
+        return Ok(found);
     }
+    let mut below = bucket.directories().await?;
+    below.truncate(SUGGESTIONS_MAX);
+    let advice = if below.is_empty() {
+        String::new()
+    } else {
+        format!(", or add one of its directories to it: {below:?}")
+    };
+    Err(CommandError::Refused(format!("{url} holds no archive; check the URL{advice}")))
 }
 
 /// Returns the only archive at `url`. If there are several, the operator must choose, because the
 /// newest may belong to a cluster that lost its data.
-async fn find(
+pub(super) async fn find(
     url: &ArchiveUrl,
     key: Option<&ClusterKey>,
+    target: Target,
 ) -> Result<(Archive, Catalog), CommandError> {
-    let [only] = find_all(url, key).await?.try_into().map_err(|all: Vec<_>| {
+    let bucket = Bucket::open(url)?.patient(|message| Terminal::standard().warn(message))?;
+    let [only] = find_in(&bucket, url, key, Some(target)).await?.try_into().map_err(|all: Vec<_>| {
         CommandError::Usage(format!("{url} holds the archives of {} clusters; give one of the URLs that 'chainfire snapshot list' prints", all.len()))
     })?;
     Ok(only)
@@ -59,15 +100,25 @@ pub(in crate::cli) async fn recover(
     key: Option<&ClusterKey>,
     scratch: &Path,
     terminal: &Terminal,
-) -> Result<Recovered, CommandError> {
-    let (archive, catalog) = find(url, key).await?;
+) -> Result<Rebuilt, CommandError> {
+    let (archive, catalog) = find(url, key, target).await?;
+    announce(rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await?, terminal)
+}
+
+pub(super) async fn rebuild(
+    archive: &Archive,
+    catalog: &Catalog,
+    target: Target,
+    scratch: Scratch,
+) -> Result<Rebuilt, ArchiveError> {
     let mut progress = Progress::start("objects applied", None);
-    let recovered = archive
-        .recover(&catalog, target, scratch, &mut |done, all| {
-            update_progress(&mut progress, done, all)
-        })
-        .await?;
+    let mut update = |done, all| update_progress(&mut progress, done, all);
+    let recovered = Box::pin(archive.recover(catalog, target, scratch.path(), &mut update)).await?;
     progress.finish();
+    Ok(Rebuilt { recovered, _scratch: scratch })
+}
+
+fn announce(recovered: Rebuilt, terminal: &Terminal) -> Result<Rebuilt, CommandError> {
     if !recovered.is_sealed {
         terminal
             .warn("the archive is not sealed, so anyone who can write to it could have changed it");
@@ -85,40 +136,22 @@ pub(super) async fn snapshot(
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
     let target = point.to_time.map(Target::Time).or(point.to_revision.map(Target::Revision));
-    let recovered = recover(url, target.unwrap_or(Target::End), key, scratch, terminal).await?;
-    Ok(recovered.state.export(|_| false).await?)
-}
-
-/// Warns if another cluster under the same parent URL has passed the restored revision. The bump is
-/// not raised automatically, because members restore at different times and must agree on it.
-pub(super) async fn warn_of_reused_revisions(
-    url: &ArchiveUrl,
-    revision: u64,
-    bump: u64,
-    terminal: &Terminal,
-) {
-    let url = url.to_string();
-    let parent = url.rsplit_once('/');
-    let parent = parent.filter(|(_, id)| id.len() == 32 && id.parse::<StoreId>().is_ok());
-    let Some(Ok(parent)) = parent.map(|(parent, _)| parent.parse()) else { return };
-    let found = match find_all(&parent, None).await {
-        Ok(found) => found,
-        Err(error) => return terminal.warn(&format!("cannot check for earlier restores: {error}")),
+    let target = target.unwrap_or(Target::End);
+    let (archive, catalog) = find(url, key, target).await?;
+    let recovered = match rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await {
+        // An idle cluster uploads nothing, so its archive ends with its last write.
+        Err(error) if point.to_time.is_some() && error.is_past_the_end() => {
+            let end = rebuild(&archive, &catalog, Target::End, Scratch::inside(scratch)?).await?;
+            terminal.warn(&format!(
+                "the archive ends before that time, with {}; any later write was not archived",
+                end.point
+            ));
+            end
+        }
+        rebuilt => rebuilt?,
     };
-    let points = found.iter().flat_map(|(_, catalog)| {
-        catalog.snapshots.iter().chain(catalog.logs.iter().map(|(log, _)| &log.point))
-    });
-    let highest = points.map(|point| point.revision).max().unwrap_or(0);
-    if highest > revision.saturating_add(bump) {
-        // A round number with a margin, since that cluster may still be written to.
-        let needed = (highest - revision).saturating_add(REVISION_STEP / 2);
-        let needed = needed.checked_next_multiple_of(REVISION_STEP).unwrap_or(needed);
-        terminal.warn(&format!(
-            "a cluster in {parent} has reached revision {highest}. If this restore replaces it, \
-             revisions will repeat: delete the restored directory, and restore every member with \
-             --new-cluster --bump-revision {needed}"
-        ));
-    }
+    let recovered = announce(recovered, terminal)?;
+    Ok(recovered.state.export(|_| false).await?)
 }
 
 /// Reads every object, and warns of gaps.
@@ -127,7 +160,8 @@ pub(super) async fn verify(
     key: Option<&ClusterKey>,
     terminal: &Terminal,
 ) -> Result<(), CommandError> {
-    let (archive, catalog) = find(url, key).await?;
+    let (archive, _) = find(url, key, Target::End).await?;
+    let catalog = archive.catalog().await?;
     let mut progress = Progress::start("objects verified", None);
     archive.verify(&catalog, &mut |done, all| update_progress(&mut progress, done, all)).await?;
     progress.finish();

@@ -1,6 +1,6 @@
 //! Opens a snapshot, however it was saved: by Chainfire, by etcdctl, or as an encrypted backup.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,9 @@ use crate::config::ArchiveUrl;
 use crate::storage::contents::access_tables;
 use crate::storage::directory::holds_data;
 use crate::storage::{SnapshotError, SnapshotFile, StorageError};
+
+/// The extensions of scheduled backups, and the usual one of etcdctl's snapshots.
+const EXTENSIONS: [&str; 3] = ["snap", "sealed", "db"];
 
 /// `--cluster-key`, for commands that read a snapshot.
 #[derive(Clone, Debug, Args)]
@@ -43,10 +46,31 @@ pub(in crate::cli) struct RestorePointArguments {
     pub(super) to_revision: Option<u64>,
 }
 
-/// Returns the URL if an argument is one.
+/// Returns the URL if an argument is one, or is the path of an archive.
 pub(super) fn url_of(source: &Path) -> Result<Option<ArchiveUrl>, CommandError> {
-    let text = source.to_str().filter(|text| text.contains("://") && !source.exists());
-    text.map(str::parse).transpose().map_err(|reason: &str| CommandError::Usage(reason.to_owned()))
+    let is_url = |text: &&str| text.contains("://") && !source.exists();
+    let text = source.to_str().filter(|text| is_url(text) || holds_archive(source));
+    text.map(parse_url).transpose().map_err(|reason| CommandError::Usage(reason.to_owned()))
+}
+
+/// Parses the URL of an archive, or the path of an existing directory.
+pub(super) fn parse_url(text: &str) -> Result<ArchiveUrl, &'static str> {
+    match fs::canonicalize(text) {
+        Ok(path) if path.is_dir() => format!("file://{}", path.display()).parse(),
+        _ => text.parse(),
+    }
+}
+
+pub(super) fn is_backup(path: &Path) -> bool {
+    !path.is_dir() && path.extension().is_some_and(|it| EXTENSIONS.iter().any(|known| it == *known))
+}
+
+/// A directory that also has backup files stands for those.
+fn holds_archive(directory: &Path) -> bool {
+    let entries = || fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
+    let is_archive = |path: &Path| ["snapshot", "part"].iter().all(|it| path.join(it).is_dir());
+    is_archive(directory)
+        || entries().any(|it| is_archive(&it)) && !entries().any(|it| is_backup(&it))
 }
 
 /// Opens a file or a point of an archive, verifies it and checks `key` against it.
@@ -113,6 +137,12 @@ fn open(
     }
     if path.join("member/snap/db").exists() {
         return Err(of_etcd(path, "is a data directory of etcd; 'chainfire etcd' takes it over"));
+    }
+    if path.is_dir() {
+        return Err(CommandError::Snapshot(format!(
+            "{} is a directory; give a snapshot file, or an archive as file:///DIRECTORY",
+            path.display()
+        )));
     }
     if is_sealed(&file) {
         file = unseal(file, path, key, scratch)?;

@@ -5,12 +5,16 @@
 
 #[cfg(feature = "archive")]
 pub(super) mod archive;
+mod cleanup;
 #[cfg(feature = "etcd")]
 mod convert;
+mod credentials;
 mod file;
 mod input;
 mod rehearse;
 mod restore;
+#[cfg(feature = "archive")]
+mod revisions;
 mod save;
 mod stream;
 mod unseal;
@@ -57,6 +61,7 @@ pub(super) enum SnapshotCommand {
     #[cfg(feature = "archive")]
     List {
         /// s3://BUCKET/PREFIX or file:///DIRECTORY
+        #[arg(value_parser = input::parse_url)]
         url: crate::config::ArchiveUrl,
     },
     /// Have the leader upload a snapshot to the cluster's archive now, and wait for it

@@ -1,11 +1,12 @@
 //! `snapshot rehearse`: restores a backup into a temporary directory next to it, and compares the
 //! result with the backup.
 
+use std::env::temp_dir;
 use std::fs;
 use std::io::BufReader;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use super::cleanup::Scratch;
 use super::file::print_summary;
 use super::input::{self, KeyArgument};
 use crate::auth::sealed_file::is_sealed;
@@ -20,8 +21,6 @@ use crate::storage::contents::read_revision;
 use crate::storage::migrate::converted_digest;
 
 const NAME: &str = "rehearsal";
-/// The extensions of scheduled backups, and the usual one of etcdctl's snapshots.
-const EXTENSIONS: [&str; 3] = ["snap", "sealed", "db"];
 
 /// Restores the snapshot at `path`, or the newest one in that directory. The restored data is
 /// removed afterwards.
@@ -36,7 +35,7 @@ pub(super) async fn run(
         super::archive::verify(&url, key.load()?.as_ref(), terminal).await?;
     }
     let mut path = path.to_owned();
-    if path.is_dir() {
+    if path.is_dir() && input::url_of(&path)?.is_none() {
         let Newest { file, postdated, all } = newest(&path)?;
         if let Some(higher) = with_higher_revision(&file, &all, key.load()?.as_ref()) {
             terminal.warn(&format!(
@@ -70,21 +69,18 @@ async fn rehearse(
     key: &KeyArgument,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
-    let scratch = input::url_of(path)?.map(|_| tempfile::tempdir()).transpose()?;
+    let scratch = input::url_of(path)?.map(|_| Scratch::inside(&temp_dir())).transpose()?;
     let directory = scratch.as_ref().map_or(path.with_extension(NAME), |it| it.path().join(NAME));
     let beside = directory.parent().filter(|parent| parent.is_dir()).unwrap_or(Path::new("."));
     let file =
         input::open_at(path, &Default::default(), key.load()?.as_ref(), beside, terminal).await?;
-    let failed = |source| CommandError::File { path: directory.clone(), source };
     if directory.exists() {
         let directory = directory.display();
         let reason = format!("{directory} exists; delete it unless another rehearsal is running");
         return Err(CommandError::Snapshot(reason));
     }
-    fs::DirBuilder::new().mode(0o700).create(&directory).map_err(failed)?;
-    let restored = restore(&file, &directory).await;
-    fs::remove_dir_all(&directory).map_err(failed)?;
-    if restored? != converted_digest(&file)? {
+    let directory = Scratch::create(&directory)?;
+    if restore(&file, directory.path()).await? != converted_digest(&file)? {
         let path = path.display();
         let reason = format!("the restored data differs from {path}; take another backup");
         return Err(CommandError::Snapshot(reason));
@@ -119,8 +115,7 @@ fn newest(directory: &Path) -> Result<Newest, CommandError> {
     for entry in fs::read_dir(directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let path = entry.path();
-        if path.is_dir() || !path.extension().is_some_and(|it| EXTENSIONS.iter().any(|e| it == *e))
-        {
+        if !input::is_backup(&path) {
             continue;
         }
         all.push(path.clone());

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
+use super::cleanup::RemoveOnSignal;
+use super::credentials;
 use super::input::{self, KeyArgument};
 use crate::auth::ClusterKey;
-use crate::auth::cluster_key::CLUSTER_KEY_FILE;
-use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::peer_url::{self, DEFAULT_TOKEN};
@@ -17,6 +17,7 @@ use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
+use crate::storage::SnapshotFile;
 use crate::storage::directory::check_empty;
 
 /// The arguments of `snapshot detach`.
@@ -51,10 +52,16 @@ pub(in crate::cli) struct RestoreArguments {
     /// revisions are marked compacted, so that no revision of the old cluster is reused
     #[arg(long)]
     new_cluster: bool,
-    /// Amount to bump the revision by; must be the same on every initial member. Double it
-    /// for each further restore
-    #[arg(long, value_name = "N", default_value_t = REVISION_STEP, requires = "new_cluster")]
-    bump_revision: u64,
+    /// Amount to bump the revision by; must be the same on every initial member [default: a
+    /// billion, or from an archive as much as earlier restores require]
+    #[arg(long, value_name = "N", requires = "new_cluster")]
+    bump_revision: Option<u64>,
+    /// Which restore of this cluster this is: 2 for the second, and so on. It selects a bump that
+    /// passes all earlier ones. A restore from an archive does not need it
+    #[arg(long, value_name = "N", requires = "new_cluster")]
+    #[arg(conflicts_with_all = ["bump_revision", "keep_revisions"])]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=30))]
+    generation: Option<u8>,
     /// Keep the revision and the history; safe only if nothing was read or written after the
     /// snapshot was taken
     #[arg(long, requires = "new_cluster", conflicts_with = "bump_revision")]
@@ -134,6 +141,56 @@ impl RestoreArguments {
     fn has_etcd_flags(&self) -> bool {
         !self.initial_advertise_peer_urls.is_empty() || self.initial_cluster_token.is_some()
     }
+
+    /// Returns where temporary files go: on the disk of the data directory, which must have space
+    /// for the data anyway.
+    fn scratch(&self) -> &Path {
+        self.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."))
+    }
+
+    fn check_directory(&self) -> Result<(), CommandError> {
+        if self.data_dir.is_dir() { Ok(check_empty(&self.data_dir)?) } else { Ok(()) }
+    }
+
+    #[cfg_attr(not(feature = "archive"), expect(unused_variables, reason = "for archives"))]
+    async fn revision_bump(
+        &self,
+        file: &SnapshotFile,
+        terminal: &Terminal,
+    ) -> Result<u64, CommandError> {
+        if self.keep_revisions {
+            return Ok(0);
+        }
+        // Each generation's bump exceeds the sum of all earlier ones.
+        let least = REVISION_STEP << (self.generation.unwrap_or(1) - 1);
+        let needed = match input::url_of(&self.file)? {
+            #[cfg(feature = "archive")]
+            Some(url) => {
+                let (members, key) = (self.members()?, self.key.load()?);
+                let (name, members, scratch) = (&self.name, members.as_ref(), self.scratch());
+                let member = super::revisions::NewMember { file, name, members, scratch };
+                Box::pin(member.needed_bump(&url, key.as_ref(), terminal)).await?
+            }
+            _ => 0,
+        };
+        if needed > REVISION_STEP && self.bump_revision.is_some_and(|given| given < needed) {
+            terminal.warn("a cluster in that archive has higher revisions, which may repeat; omit --bump-revision");
+        }
+        Ok(self.bump_revision.unwrap_or(least.max(needed)))
+    }
+
+    /// Returns the command that starts the member under `chainfire etcd`.
+    fn etcd_command(&self, key: Option<&ClusterKey>) -> String {
+        let path = |path: &Path| quoted(&path.display().to_string());
+        let (data_dir, name) = (path(&self.data_dir), quoted(&self.name));
+        let mut command = format!("chainfire etcd --data-dir {data_dir} --name {name}");
+        if let Some(file) = &self.key.cluster_key
+            && !key.is_some_and(ClusterKey::is_shared)
+        {
+            command.push_str(&format!(" --cluster-key {}", path(file)));
+        }
+        command
+    }
 }
 
 pub(super) async fn restore(
@@ -141,49 +198,43 @@ pub(super) async fn restore(
     arguments: &RestoreArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
+    let RestoreArguments { file, data_dir, name, new_cluster, point, .. } = arguments;
     let members = arguments.members()?;
-    let url = input::url_of(file)?;
-    let is_archive = url.is_some();
+    let is_archive = input::url_of(file)?.is_some();
     // A point in an archive is always restored as a new cluster, because the old cluster's log does
     // not continue from it.
     let new_cluster = *new_cluster || is_archive;
-    if is_archive && data_dir.exists() {
-        check_empty(data_dir)?;
+    if is_archive {
+        arguments.check_directory()?;
     }
-    // Put temporary files on the disk of the data directory, which must have space for the data
-    // anyway.
-    let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let cluster_key = key.load()?;
-    let cluster_key = cluster_key.as_ref();
-    let file =
-        &input::open_unverified(file, &arguments.point, cluster_key, scratch, terminal).await?;
-    let restored = input::verify_during(file, cluster_key, terminal, || {
-        if !new_cluster {
-            return Ok(new_member_from(file, data_dir, name)?);
-        }
-        let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
-        Ok(new_cluster_from(file, data_dir, name, members.as_ref(), step)?)
+    let (key, key_path) = (arguments.key.load()?, arguments.key.cluster_key.as_deref());
+    let key = key.as_ref();
+    let file = &input::open_unverified(file, point, key, arguments.scratch(), terminal).await?;
+    let bump = arguments.revision_bump(file, terminal).await?;
+    let (restored, unfinished) = input::verify_during(file, key, terminal, || {
+        arguments.check_directory()?;
+        let unfinished = RemoveOnSignal::new(data_dir)?;
+        let restored = match new_cluster {
+            true => new_cluster_from(file, data_dir, name, members.as_ref(), bump)?,
+            false => new_member_from(file, data_dir, name)?,
+        };
+        Ok((restored, unfinished))
     })?;
-    let is_etcd = cluster_key.is_some_and(ClusterKey::is_shared);
-    // Otherwise `chainfire etcd` would generate a new key, and the operator's saved key could not
-    // decrypt the next archive.
-    if is_archive
-        && is_etcd
-        && let Some(key) = cluster_key
-    {
-        key.create(&data_dir.join(CLUSTER_KEY_FILE))?;
-        key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
+    if let Some((key, path)) = key.zip(key_path).filter(|_| is_archive) {
+        terminal.note(&credentials::provide(file, key, path, data_dir)?);
     }
-    let next = next_command(&restored, data_dir, !new_cluster, key.cluster_key.as_deref());
-    let is_etcd = new_cluster && (is_etcd || arguments.has_etcd_flags());
-    if !is_etcd && let Some(peer) = members.as_ref().and_then(|list| list.peer_addr(name)) {
+    drop(unfinished);
+    let next = next_command(&restored, data_dir, !new_cluster, key_path);
+    let is_etcd = key.is_some_and(ClusterKey::is_shared) || arguments.has_etcd_flags();
+    let next_etcd = (new_cluster && is_etcd).then(|| arguments.etcd_command(key));
+    if next_etcd.is_some() {
+        terminal.note("start it with 'chainfire etcd', not with 'serve', and add its usual flags for addresses, TLS and backups");
+    } else if let Some(peer) = members.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
-    } else if is_etcd && global.json() {
-        // `next` is always a `serve` command.
-        terminal.warn("under 'chainfire etcd', start it with its usual flags, not with 'serve'");
+    } else if is_archive {
+        terminal.note("add its usual --config to keep archiving. Under 'chainfire etcd', start it with its usual flags instead");
     }
     if !global.json() {
         let (keys, revision) = (file.header().key_count(), file.header().revision);
@@ -194,15 +245,11 @@ pub(super) async fn restore(
             terminal.note(
                 "it must join the snapshot's cluster; to replace that cluster, use --new-cluster",
             );
+        } else if is_archive && bump > 0 {
+            terminal.note(&format!("the revision is bumped by {bump}"));
         }
     }
-    let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
-    #[cfg(feature = "archive")]
-    if let Some(url) = url.filter(|_| !arguments.keep_revisions) {
-        let (revision, bump) = (file.header().revision, arguments.bump_revision);
-        super::archive::warn_of_reused_revisions(&url, revision, bump, terminal).await;
-    }
-    print_summary(global, &restored, data_dir, &next, advice, terminal)
+    print_summary(global, &restored, data_dir, &next, next_etcd.as_deref(), terminal)
 }
 
 pub(super) fn detach(
@@ -214,7 +261,7 @@ pub(super) fn detach(
     let data_dir = directory.as_ref().or(data_dir.as_ref()).expect("clap requires one of them");
     let restored = detach_copy(data_dir, name)?;
     let next = next_command(&restored, data_dir, true, cluster_key.as_deref());
-    print_summary(global, &restored, data_dir, &next, &next, terminal)
+    print_summary(global, &restored, data_dir, &next, None, terminal)
 }
 
 /// Returns the command that starts a node on the directory. Unknown values appear as upper-case
@@ -248,8 +295,11 @@ struct RestoredJson<'a> {
     node_id: u64,
     name: &'a str,
     last_log_index: Option<u64>,
-    /// The command that starts a node on it.
+    /// The `serve` command that starts a node on it.
     next: &'a str,
+    /// The command to use instead, if the cluster ran under `chainfire etcd`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_etcd: Option<&'a str>,
 }
 
 fn print_summary(
@@ -257,7 +307,7 @@ fn print_summary(
     restored: &Restored,
     data_dir: &Path,
     next: &str,
-    advice: &str,
+    next_etcd: Option<&str>,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let identity = &restored.identity;
@@ -270,13 +320,15 @@ fn print_summary(
             name: &identity.name,
             last_log_index,
             next,
+            next_etcd,
         })?;
     } else {
         let holds = last_log_index.map_or("nothing".to_owned(), |it| format!("entries up to {it}"));
         terminal.line(format!(
-            "{} holds {holds} of cluster {}; start it with: {advice}",
+            "{} holds {holds} of cluster {}; start it with: {}",
             data_dir.display(),
             identity.cluster_id,
+            next_etcd.unwrap_or(next),
         ))?;
     }
     Ok(terminal.flush()?)

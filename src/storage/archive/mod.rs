@@ -16,7 +16,7 @@
 mod catalog;
 mod claim;
 #[cfg(not(simulation))]
-mod http;
+mod locate;
 mod name;
 mod object;
 mod restore;
@@ -55,7 +55,12 @@ const OBJECT_BYTES_MAX: usize = 128 << 20;
 
 /// Advice for the operator, keyed by a fragment of the library's message. The library does not
 /// expose S3's error codes.
-const ADVICE: [(&str, &str); 6] = [
+const ADVICE: [(&str, &str); 8] = [
+    (
+        "InvalidObjectState",
+        "it is in cold storage such as Glacier; restore the archive's objects from there first",
+    ),
+    ("<Code>KMS.", "check the bucket's KMS key"),
     ("NoSuchBucket", "the bucket does not exist"),
     ("RequestTimeTooSkewed", "check this machine's clock"),
     ("403 Forbidden", "access was denied; check the AWS credentials and their permissions"),

@@ -67,6 +67,18 @@ pub(super) fn decode<T: DeserializeOwned>(
     bytes: &[u8],
     key: Option<&ClusterKey>,
 ) -> Result<(T, bool), String> {
+    let ((of, called, contents), is_sealed) = decode_any(bytes, key)?;
+    if (of, &called) != (store, &name.to_string()) {
+        return Err(format!("it is a copy of another object, {of}/{}", called.escape_debug()));
+    }
+    Ok((contents, is_sealed))
+}
+
+/// Like [`decode`], but returns the object's store and name instead of checking them.
+pub(super) fn decode_any<T: DeserializeOwned>(
+    bytes: &[u8],
+    key: Option<&ClusterKey>,
+) -> Result<((StoreId, String, T), bool), String> {
     const DAMAGED: &str = "it is truncated or damaged";
     let (is_sealed, mut opened) = (bytes.starts_with(SEALED), Vec::new());
     if is_sealed {
@@ -78,10 +90,5 @@ pub(super) fn decode<T: DeserializeOwned>(
         plain.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(DAMAGED)?;
     let length = (u32::from_le_bytes(*length) as usize).min(OBJECT_BYTES_MAX);
     let body = lz4_flex::decompress(packed, length).map_err(|_| DAMAGED)?;
-    let (of, called, contents): (StoreId, String, T) =
-        envelope::unseal(VERSION, &body).map_err(|error| error.to_string())?;
-    if (of, &called) != (store, &name.to_string()) {
-        return Err(format!("it is a copy of another object, {of}/{}", called.escape_debug()));
-    }
-    Ok((contents, is_sealed))
+    Ok((envelope::unseal(VERSION, &body).map_err(|error| error.to_string())?, is_sealed))
 }

@@ -32,6 +32,14 @@ use crate::types::{ClusterId, LogEntry, LogEntryPayload, LogId};
 /// The number of objects that are downloaded concurrently.
 const FETCHED_AHEAD: usize = 8;
 
+/// Compacted history is removed after each this many bytes of commands.
+const REMOVAL_INTERVAL_BYTES: usize = 4 << 20;
+
+/// A replay outruns the disk, so its memory soon reaches this limit. It is lower than a node's.
+const FLUSH_BYTES: usize = 4 << 20;
+
+const PAST_THE_END: &str = "the target is past the end of the archive";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     End,
@@ -51,6 +59,8 @@ pub struct Recovered {
     /// For a revision, the time is the first at which it is known to have existed.
     pub point: Point,
     pub is_sealed: bool,
+    /// The bytes of commands that were applied since the last removal.
+    applied_bytes: usize,
     _directory: TempDir,
 }
 
@@ -66,6 +76,13 @@ impl Target {
             Self::Time(time_ms) => i128::from(point.time_ms) - i128::from(time_ms),
             Self::Revision(revision) => i128::from(point.revision) - i128::from(revision),
         }
+    }
+}
+
+impl ArchiveError {
+    /// Returns whether the target was refused only because the archive ends before it.
+    pub fn is_past_the_end(&self) -> bool {
+        matches!(self, Self::Unreachable { reason, .. } if reason.starts_with(PAST_THE_END))
     }
 }
 
@@ -89,12 +106,13 @@ impl Archive {
             .await;
         let parts = match loaded {
             Ok(parts) => parts,
-            Err(error) => return Err(self.with_earlier_snapshot(error, catalog, base).await),
+            Err(error) => return Err(self.with_earlier_snapshot(error, base).await),
         };
         let replayed = recovered
             .replay(self, &logs, target, &mut |done, logs| progress(parts + done, parts + logs))
             .await;
         replayed.map_err(|error| with_nearest(error, "", Some(recovered.point)))?;
+        recovered.state.remove_compacted().await?;
         // The target may lie inside the last object.
         progress(parts + logs.len() as u64, parts + logs.len() as u64);
         Ok(recovered)
@@ -102,16 +120,11 @@ impl Archive {
 
     /// Adds to the error what can be restored without the snapshot `failed`. A wrong cluster key
     /// looks like corruption, so an earlier snapshot is suggested only if it can be read.
-    async fn with_earlier_snapshot(
-        &self,
-        error: ArchiveError,
-        catalog: &Catalog,
-        failed: Point,
-    ) -> ArchiveError {
+    async fn with_earlier_snapshot(&self, error: ArchiveError, failed: Point) -> ArchiveError {
         if !matches!(&error, ArchiveError::Damaged { reason, .. } if reason != NO_KEY) {
             return error;
         }
-        let mut others = catalog.clone();
+        let Ok(mut others) = self.catalog().await else { return error };
         others.snapshots.retain(|it| *it < failed);
         let Some(&earlier) = others.snapshots.last() else { return with_nearest(error, "", None) };
         if self.get::<Manifest>(Name::Snapshot(earlier)).await.is_err() {
@@ -197,7 +210,7 @@ impl Archive {
             ))),
             None if target == Target::End => Ok((base, logs)),
             None => Err(refused(format!(
-                "the target is past the end of the archive {} (omit --to-time and --to-revision \
+                "{PAST_THE_END} {} (omit --to-time and --to-revision \
                  to restore the latest point)",
                 self.url()
             ))),
@@ -268,8 +281,13 @@ impl Recovered {
             created.map_err(|source| StorageError::io("create a directory in", scratch, source))?;
         let identity = Identity { cluster_id, node_id: 0, incarnation: 0, name: String::new() };
         let (directory, _) = DataDir::create_or_open(&_directory.path().join("data"), || identity)?;
-        let options = StateOptions { scrub_bytes_per_second: 0, ..StateOptions::default() };
-        // How far a compaction gets depends on timing, so none runs.
+        let options = StateOptions {
+            scrub_bytes_per_second: 0,
+            flush_bytes: FLUSH_BYTES,
+            unflushed_bytes_max: 2 * FLUSH_BYTES,
+            ..StateOptions::default()
+        };
+        // How far the flusher gets with a compaction depends on timing, so it removes nothing.
         let state = StateStore::open_with_log(
             &directory,
             options,
@@ -278,7 +296,7 @@ impl Recovered {
             None,
             HistoryPins::permanent(),
         )?;
-        Ok(Self { state, point, is_sealed: false, _directory })
+        Ok(Self { state, point, is_sealed: false, applied_bytes: 0, _directory })
     }
 
     /// Loads and installs the base snapshot. Returns the number of its parts.
@@ -367,8 +385,24 @@ impl Recovered {
         entries: &mut Vec<LogEntry>,
         index: u64,
     ) -> Result<(), StorageError> {
-        let due = entries.drain(..entries.partition_point(|entry| entry.log_id.index <= index));
-        let due = due.map(|entry| {
+        let mut batch = Vec::new();
+        for entry in entries.drain(..entries.partition_point(|entry| entry.log_id.index <= index)) {
+            if let LogEntryPayload::Commands(commands) = &entry.payload {
+                self.applied_bytes += commands.len();
+            }
+            batch.push(entry);
+            // Only the entries decide when this happens, not how they were split into objects.
+            if self.applied_bytes >= REMOVAL_INTERVAL_BYTES {
+                self.apply(std::mem::take(&mut batch)).await?;
+                self.state.remove_compacted().await?;
+                self.applied_bytes = 0;
+            }
+        }
+        self.apply(batch).await
+    }
+
+    async fn apply(&mut self, entries: Vec<LogEntry>) -> Result<(), StorageError> {
+        let due = entries.into_iter().map(|entry| {
             Ok((entry_to_openraft(entry).ok_or(std::io::ErrorKind::InvalidData)?, None))
         });
         let applied = self.state.apply(stream::iter(due)).await;

@@ -37,6 +37,8 @@ mod options;
 mod raft;
 mod read;
 pub(crate) mod records;
+#[cfg(feature = "archive")]
+mod removal;
 mod shared;
 mod snapshots;
 mod store;

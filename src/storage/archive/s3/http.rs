@@ -17,9 +17,11 @@ use object_store::client::{
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::OBJECT_BYTES_MAX;
+use super::patient::Patient;
+use super::proxy;
 use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsClient, configure_socket};
+use crate::storage::archive::OBJECT_BYTES_MAX;
 
 /// How long the server may send nothing before a request fails.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -32,8 +34,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Creates HTTP clients. It has no TLS configuration if the system has no CA bundle.
-pub(super) struct Connector(pub(super) Option<TlsClient>);
+/// Creates HTTP clients.
+pub(super) struct Connector {
+    /// `None` if the system has no CA bundle.
+    pub(super) tls: Option<TlsClient>,
+    /// Makes the clients [`Patient`].
+    pub(super) report_retry: Option<fn(&str)>,
+}
 
 struct Pool {
     tls: Option<TlsClient>,
@@ -49,7 +56,11 @@ struct Link {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Pool { tls: self.0.clone(), idle: Mutex::default() }))
+        let client = HttpClient::new(Pool { tls: self.tls.clone(), idle: Mutex::default() });
+        Ok(match self.report_retry {
+            Some(report) => HttpClient::new(Patient::new(client, report)),
+            None => client,
+        })
     }
 }
 
@@ -102,7 +113,11 @@ impl Pool {
     }
 
     async fn connect(&self, address: String, has_tls: bool) -> Result<Link, Failure> {
-        let socket = TcpStream::connect(&address).await?;
+        let socket = if has_tls {
+            proxy::connect(&address).await?
+        } else {
+            TcpStream::connect(&address).await?
+        };
         configure_socket(&socket, Some(SILENCE_MAX))?;
         let stream = match &self.tls {
             _ if !has_tls => Stream::Plain(socket),

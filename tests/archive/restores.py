@@ -1,0 +1,246 @@
+"""Restores on a bad day: failing and unusual stores, small disks, Ctrl-C, rotated keys, and second attempts."""
+
+import base64
+import contextlib
+import functools
+import itertools
+import json
+import os
+import random
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from tests.archive.archived import KEY, pairs_of, revision_of
+from tests.archive.gateway import Gateway
+from tests.harness.certificates import certificate
+from tests.harness.checks import expect, expect_equal, refused
+from tests.harness.node import access_key, serving
+from tests.harness.process import environment, run, spawn
+from tests.harness.waiting import wait_for
+from tests.takeover.members import client_of
+
+
+@contextlib.contextmanager
+def archiving(cluster, settings=""):
+    """Run a node of `serve`. Yield a function that writes, waits for the archive, and returns its range."""
+
+    def put():
+        flags = [f"--endpoints={node.client}", "--credentials=a/root-credentials.toml", "--output=json"]
+        revision = json.loads(run(cluster.chainfire, *flags, "put", "key", "value"))["revision"]
+        return wait_for("the archive", lambda: next((it for it in ranges() if it["to"]["revision"] == revision), None))
+
+    def ranges():
+        return json.loads(run(cluster.chainfire, "snapshot", "list", cluster.url, "--output=json"))["ranges"]
+
+    Path("node.toml").write_text(f'[backup]\narchive = "{cluster.url}"\n{settings}')
+    with serving(cluster.chainfire, Path.cwd(), "a", "--config=node.toml") as (node,):
+        shutil.copy("a/cluster-key.toml", ".")
+        yield put
+
+
+def status(cluster, *flags, source=None, **variables):
+    command = [cluster.chainfire, "snapshot", "status", source or cluster.url, KEY, "--output=json", *flags]
+    done = subprocess.run(command, env=environment() | variables, capture_output=True, text=True, check=False)
+    expect(done.returncode == 0, f"{flags}: {done.stderr}")
+    return json.loads(done.stdout)
+
+
+def start_restore(cluster, directory):
+    (log := Path("restore.log").absolute()).unlink(missing_ok=True)
+    return spawn([cluster.chainfire, "snapshot", "restore", cluster.url, KEY, f"--data-dir={directory}"], log)
+
+
+def restore_in_outage(cluster):
+    gateway = Gateway()
+    with gateway.as_endpoint():
+        with archiving(cluster) as put:
+            put()
+            revision = put()["to"]["revision"]
+        faults = itertools.cycle([(503, "SlowDown"), (0, ""), (500, "InternalError"), (429, "")])
+        gateway.refuse = lambda request: "/log/" in request.path and next(faults)
+        gateway.requests.clear()
+        restore = start_restore(cluster, "restored")
+        restore.wait_ready(lambda: any(gateway.requests.count(it) > 12 for it in gateway.requests))
+        restore.wait_logged("retrying for up to")
+        gateway.refuse = lambda _: None
+        expect_equal(restore.process.wait(), 0, restore.log_tail())
+        expect(f"reached revision {revision} " in restore.log.read_text(), restore.log_tail())
+        gateway.refuse = lambda request: "/part/" in request.path and (403, "InvalidObjectState")
+        expect("credentials" not in refused(status, cluster, saying="Glacier"), "the credentials are blamed")
+        gateway.refuse = lambda _: (0, "")
+        refused(status, cluster, saying="cannot be reached")
+
+
+def limited_store(cluster):
+    """The store has no bulk delete and refuses checksums. Then it requires them, as with object lock."""
+    gateway = Gateway()
+
+    def refuse(request, with_checksum):
+        if request.command == "PUT" and ("x-amz-checksum-sha256" in request.headers) == with_checksum:
+            return 400, "InvalidRequest"
+        return request.command == "POST" and (501, "NotImplemented")
+
+    gateway.refuse = functools.partial(refuse, with_checksum=True)
+    with gateway.as_endpoint():
+        with archiving(cluster, "archive_keep_s = 4") as put:
+            first = put()["to"]["revision"]
+            wait_for("old objects to expire", lambda: put()["from"]["revision"] > first)
+            gateway.refuse = functools.partial(refuse, with_checksum=False)
+            last = put()["to"]["revision"]
+        expect_equal(status(cluster)["revision"], last, "the restored revision")
+
+
+def behind_proxy(cluster):
+    certificate("ca")
+    certificate("s3", "IP:127.0.0.1", "DNS:backups.s3.localhost", ca="ca")
+    store, proxy = Gateway("s3"), Gateway()
+    with Gateway().as_endpoint(), archiving(cluster) as put:
+        revision = put()["to"]["revision"]
+    login = "Basic " + base64.b64encode(b"user:p@ss").decode()
+    proxy.refuse = lambda request: request.headers["Proxy-Authorization"] != login and (407, "")
+    url, restore = proxy.url.replace("//", "//user:p%40ss@"), functools.partial(status, cluster, AWS_CA_BUNDLE="ca.crt")
+    virtual = {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "true"}
+    with store.as_endpoint():
+        for variables, is_used in ({"HTTPS_PROXY": url}, True), ({"https_proxy": url}, True), ({"HTTPS_PROXY": url, "no_proxy": "a, 127.0.0.0/8"}, False), (virtual, False):
+            proxy.requests.clear()
+            expect_equal((restore(**variables)["revision"], bool(proxy.requests)), (revision, is_used), str(variables))
+        error = refused(lambda: restore(HTTPS_PROXY=url.replace("p%40ss", "hunter2")), saying="407; check HTTPS_PROXY")
+        expect("hunter2" not in error, error)
+        store.refuse = lambda _: (404, "NoSuchBucket")
+        for host in ("s3.localhost", "backups.s3.localhost"):
+            refused(functools.partial(restore, HTTPS_PROXY=url, AWS_ENDPOINT_URL=f"https://{host}:{store.server_port}", **virtual), saying="does not exist")
+            expect(re.match(r"GET backups\.s3\.localhost:\d+ /\?", store.requests[-1]), store.requests[-1])
+
+
+def typed_arguments(cluster):
+    """Paths, copies, and times after the last write, as `date` prints them."""
+    client = cluster.begin("a", directory="archive")
+    revision = client.call("Put", key=b"key")["header"]["revision"]
+    own = cluster.wait_archived()["url"].removeprefix("file://")
+    cluster.kill()
+    shutil.copytree(own, "copies/before the #2 upgrade")
+    for source in ("archive", f"{own}/", "./copies/before the #2 upgrade"):
+        expect_equal(status(cluster, source=source)["revision"], revision, source)
+        expect("restorable" in cluster.command("snapshot", "list", source), source)
+    cluster.command("snapshot", "rehearse", source, KEY)
+    refused(cluster.command, "snapshot", "status", source, saying="--cluster-key")
+    refused(cluster.command, "snapshot", "status", "copies", saying="before the #2 upgrade")
+    refused(cluster.command, "snapshot", "status", f"{own}/log", saying="file:///DIRECTORY")
+    for zone, form in ("CET-1", "+%a %b %e %T %Z %Y"), ("CST6", "+%a %d %b %Y %r %Z"), ("<+0545>-5:45", "-R"), ("UTC", "+%Y%m%dT%H%M%SZ"), ("CET-1", "+%F %T UTC+1"):
+        before, after = (run("date", form, "-d", it, variables={"TZ": zone, "LC_ALL": "C"}).strip() for it in ("-10 minutes", "2 seconds"))
+        expect_equal(status(cluster, f"--to-time={after}", TZ=zone)["revision"], revision, after)
+        refused(functools.partial(status, cluster, f"--to-time={before}", TZ=zone), saying="nearest restorable point")
+    expect("the archive ends before that time" in cluster.restore(KEY, f"--to-time={after}"), "no warning")
+
+
+def rotated_keys(cluster):
+    cluster.begin("a", directory="archive")
+    (member,) = cluster.members
+    credentials = member.data / "root-credentials.toml"
+    for _ in range(3):
+        run(cluster.chainfire, "keygen", "rotate", "--force", member.data / "cluster-key.toml")
+        member.restart()
+    shutil.copy(member.data / "cluster-key.toml", ".")
+    old, _ = access_key(credentials)
+    cluster.command("key", "rotate", "root", "--out=new.toml")
+    shutil.copy("new.toml", credentials)
+    cluster.command("key", "deactivate", old)
+    cluster.command("put", "key", "a value")
+    cluster.wait_archived()
+    cluster.kill()
+    shutil.rmtree(member.data)
+    printed = run(cluster.chainfire, "snapshot", "restore", cluster.url, KEY, f"--data-dir={member.data}", "--name=a")
+    expect_equal(shlex.split(printed.partition("start it with: ")[2]), ["chainfire", "etcd", "--data-dir", str(member.data), "--name", "a"], "the next command")
+    member.start(initial_cluster=None).wait_logged()
+    expect("a value" in cluster.command("get", "key"), "the value is lost")
+
+
+def repeated_restores(cluster):
+    """The last member is always restored after the others have begun to archive."""
+    client = cluster.begin("abc", directory="archive")
+    early = client.call("Put", key=b"k")["header"]["revision"]
+    used = client.call("Put", key=b"k")["header"]["revision"]
+    url = cluster.wait_archived()["url"]
+    cluster.command("snapshot", "save", "saved")
+    for source in [url], [url], [url, f"--to-revision={early}"], ["saved", "--generation=4"]:
+        cluster.kill()
+        for group in cluster.members[:2], cluster.members[2:]:
+            for member in group:
+                shutil.rmtree(member.data)
+                flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={cluster.initial()}"]
+                cluster.command("snapshot", "restore", *source, KEY, "--new-cluster", *flags)
+                member.start()
+            for member in group:
+                member.wait_logged()
+            revision = client_of(group[0]).call("Put", key=b"k")["header"]["revision"]
+            expect(revision > used, f"{source}: revision {revision} follows {used}")
+            used = revision
+            cluster.wait_archived()
+    expect("omit --bump-revision" in cluster.command("snapshot", "restore", url, KEY, "--new-cluster", "--data-dir=low", "--bump-revision=5"), "no warning")
+
+
+def measure_restore(cluster, *flags):
+    """Return the most private memory in MiB."""
+    shutil.rmtree("disk/data", ignore_errors=True)
+    restore, memory = subprocess.Popen([cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--data-dir=disk/data", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE), 0
+    while restore.poll() is None:
+        memory = max([memory, *map(int, re.findall(r"RssAnon:\s*(\d+)", Path(f"/proc/{restore.pid}/status").read_text()))])
+        time.sleep(0.02)
+    expect_equal(restore.returncode, 0, restore.communicate()[1].decode())
+    return memory >> 10
+
+
+def long_history(cluster):
+    """A small store with 400 MiB of compacted history fits a disk of 64 MiB, and gives every member the same bytes."""
+    client, chance, revisions = cluster.begin("a", directory="archive"), random.Random(1), []
+    for turn in range(800):
+        client.call("Txn", success=[{"put": {"key": b"%d" % key, "value": chance.randbytes(64) * 1024}} for key in chance.sample(range(30), 8)])
+        revisions.append(client.call("DeleteRange", key=b"%d" % chance.randrange(30))["header"]["revision"])
+        if turn % 10 == 5:
+            client.call("Compact", revision=revisions[-chance.randint(1, 5)])
+    expect_equal(cluster.wait_archived()["snapshots"], 1, "snapshots")
+    with cluster.restored() as restored:
+        for revision in revisions[-1], revisions[-5]:
+            expect(pairs_of(restored, revision) == pairs_of(client, revision), f"revision {revision} differs")
+    Path("disk").mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", "disk")
+    try:
+        tenth, whole = measure_restore(cluster, f"--to-revision={revisions[80]}"), measure_restore(cluster)
+        point = f"--to-revision={revisions[200]}"
+        expect_equal(status(cluster, point, TMPDIR="disk")["digest"], status(cluster, point)["digest"], "the digest on another disk")
+    finally:
+        run("umount", "disk")
+    expect(whole < 1.5 * tenth, f"{tenth} MiB of memory for a tenth, and {whole} for all")
+    return f"{tenth} and {whole} MiB of memory"
+
+
+def interrupted(cluster):
+    """A signal during the replay or the final load leaves nothing, or a complete directory."""
+    client = cluster.begin("a", "archive_seal = false", directory="archive")
+    client.fill(3000, 8000)
+    revision, removed = revision_of(client), set()
+    cluster.wait_archived()
+    cluster.kill()
+    for phase, (directory, number) in itertools.product(("chainfire-restore-*/*/data/state", "{}/state"), ((".", signal.SIGINT), ("new/data", signal.SIGTERM))):
+        shutil.rmtree("disk", ignore_errors=True)
+        Path("disk/lost+found").mkdir(parents=True)
+        restore = start_restore(cluster, Path("disk", directory))
+        while restore.is_running() and not any(Path("disk").glob(phase.format(directory))):
+            time.sleep(0.005)
+        restore.stop(number)
+        if os.listdir("disk") == ["lost+found"]:
+            expect_equal(restore.process.returncode, -number, restore.log_tail())
+            removed.add(phase)
+        else:
+            saved = run(cluster.chainfire, "snapshot", "save", "--force", "saved", f"--from-data-dir=disk/{directory}", "--output=json")
+            expect_equal(json.loads(saved)["revision"], revision + 10**9, "the revision of what was left")
+    expect_equal(len(removed), 2, "the phases that were interrupted")
+
+
+SHORT = (typed_arguments, rotated_keys)
+LONG = (restore_in_outage, limited_store, behind_proxy, repeated_restores, long_history, interrupted)
