@@ -7,6 +7,12 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: "chainfire"
+  labels:
+    app: chainfire
+    app.kubernetes.io/component: database
+    app.kubernetes.io/instance: chainfire
+    app.kubernetes.io/name: chainfire
+    app.kubernetes.io/version: 0.5.0
 spec:
   maxUnavailable: 1
   selector:
@@ -16,6 +22,12 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: "chainfire"
+  labels:
+    app: chainfire
+    app.kubernetes.io/component: database
+    app.kubernetes.io/instance: chainfire
+    app.kubernetes.io/name: chainfire
+    app.kubernetes.io/version: 0.5.0
 data:
   node.toml: |
     [backup]
@@ -40,7 +52,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: "chainfire"
-  labels: {app: "chainfire"}
+  labels:
+    app: chainfire
+    app.kubernetes.io/component: database
+    app.kubernetes.io/instance: chainfire
+    app.kubernetes.io/name: chainfire
+    app.kubernetes.io/version: 0.5.0
 spec:
   # The names of single pods. Members must find each other before they are ready.
   clusterIP: None
@@ -57,7 +74,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: chainfire-client
-  labels: {app: "chainfire"}
+  labels:
+    app: chainfire
+    app.kubernetes.io/component: database
+    app.kubernetes.io/instance: chainfire
+    app.kubernetes.io/name: chainfire
+    app.kubernetes.io/version: 0.5.0
 spec:
   # Only ready pods receive connections.
   selector: {app: "chainfire"}
@@ -69,8 +91,14 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: "chainfire"
+  labels:
+    app: chainfire
+    app.kubernetes.io/component: database
+    app.kubernetes.io/instance: chainfire
+    app.kubernetes.io/name: chainfire
+    app.kubernetes.io/version: 0.5.0
   annotations:
-    chainfire/restore-generation: "0"
+    "chainfire/restore-generation": "0"
 spec:
   serviceName: "chainfire"
   replicas: 3
@@ -82,6 +110,10 @@ spec:
     metadata:
       labels:
         app: chainfire
+        app.kubernetes.io/component: database
+        app.kubernetes.io/instance: chainfire
+        app.kubernetes.io/name: chainfire
+        app.kubernetes.io/version: 0.5.0
       annotations:
         "checksum/settings": "d7a5d7cd6cb6a5144d2030ee4440bdf8176d51e34d4d2eb39aeca2cad89f9a9c"
         "prometheus.io/port": "4604"
@@ -123,9 +155,11 @@ spec:
               cpu: 250m
               memory: 256Mi
           securityContext:
-            readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           args:
             - serve
             - --config=/config/node.toml
@@ -154,19 +188,26 @@ spec:
             - {name: http, containerPort: 4603}
             - {name: etcd, containerPort: 2379}
             - {name: metrics, containerPort: 4604}
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            failureThreshold: 3
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            failureThreshold: 3
+            timeoutSeconds: 5
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             failureThreshold: 60
-          livenessProbe:
-            httpGet: {path: /livez, port: metrics}
-          readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            timeoutSeconds: 5
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: backup, mountPath: /backup}
             - {name: config, mountPath: /config, readOnly: true}
             - {name: keys, mountPath: /keys, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
+            # For commands that run in the pod, such as a rehearsal of the archive.
+            - {name: chainfire-tmp, mountPath: /tmp}
       volumes:
         - name: config
           configMap: {name: "chainfire"}
@@ -174,6 +215,7 @@ spec:
           secret: {secretName: "chainfire-keys", defaultMode: 0440}
         - name: tls
           secret: {secretName: "chainfire-tls", defaultMode: 0440}
+        - {name: chainfire-tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data

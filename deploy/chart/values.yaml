@@ -2,8 +2,18 @@
 
 # The name of the StatefulSet, NAME below. Defaults to the release name. Fixed after installation.
 fullnameOverride: ""
+# The label app.kubernetes.io/name. Defaults to the chart's name.
+nameOverride: ""
+# Added to every object and pod, but not to claims.
+commonLabels: {}
+commonAnnotations: {}
+
+# imageRegistry, imagePullSecrets and defaultStorageClass, which a parent chart can set.
+global: {}
 
 image:
+  # global.imageRegistry overrides it. Neither applies to a repository that begins with a host.
+  registry: ""
   repository: chainfire
   # Defaults to the chart's appVersion.
   tag: ""
@@ -21,11 +31,13 @@ maxReplicas: 5
 # The secret with cluster-key.toml from `chainfire keygen`. Defaults to NAME-keys.
 clusterKeySecret: ""
 
+# In storage and backup, an upgrade keeps the installed size and class if they are not set.
 storage:
-  # The size of the state at which writes are refused, in Mi, Gi or Ti.
-  quota: 8Gi
-  # Three times the quota, plus 4Gi. A smaller volume lowers the limit.
-  size: 28Gi
+  # The size of the state at which writes are refused, in Mi, Gi or Ti. Defaults to 8Gi. The limit is never more than
+  # about 30 % of the volume.
+  quota: ""
+  # Defaults to four times the quota if that is set, and otherwise to 4Gi, which holds a state of about 1 GiB.
+  size: ""
   # Defaults to the cluster's default storage class.
   className: ""
 
@@ -36,8 +48,8 @@ backup:
   keep: 3
   # Encrypt the files with the cluster key.
   seal: false
-  # The quota times (keep + 1).
-  size: 32Gi
+  # It must hold keep + 1 copies of the state. Defaults to the size of the data volume.
+  size: ""
   className: ""
 
 # Continuous backup to object storage. A restore from an archive also connects with these values.
@@ -55,8 +67,40 @@ archive:
   # The secret with ca.crt of a private CA, which replaces the image's CAs.
   caSecret: ""
 
-# An existing service account for the members and the restore Job, such as one with a web identity for the archive.
+# The account of the members and the restore Job, such as one with a web identity for the archive.
+serviceAccount:
+  create: false
+  # Defaults to NAME if the account is created.
+  name: ""
+  annotations: {}
+  labels: {}
+# The same as serviceAccount.name.
 serviceAccountName: ""
+automountServiceAccountToken: false
+
+# The service NAME-client. It also takes clusterIP, externalIPs, externalTrafficPolicy, loadBalancerClass,
+# loadBalancerIP, loadBalancerSourceRanges, sessionAffinity and sessionAffinityConfig.
+service:
+  # ClusterIP, which is the default, NodePort or LoadBalancer. Add any outside name to the certificate.
+  type: ""
+  # {client: PORT, etcd: PORT}, for the ports 4601 and 2379.
+  nodePorts: {}
+  annotations: {}
+  labels: {}
+  headless:
+    annotations: {}
+
+# Only members can reach the peer port. The metrics port stays open.
+networkPolicy:
+  enabled: false
+  # If false, clients need the label NAME-client: "true", or must match the next two values.
+  allowExternal: true
+  ingressNSMatchLabels: {}
+  ingressNSPodMatchLabels: {}
+  extraIngress: []
+  # If false, members reach only each other, DNS and extraEgress, which must then allow the archive's bucket.
+  allowExternalEgress: true
+  extraEgress: []
 
 restore:
   # Selects the data directory: /data/node for 0, otherwise /data/node-GENERATION.
@@ -117,8 +161,41 @@ resources:
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+runtimeClassName: ""
+schedulerName: ""
+hostAliases: []
+# A podAntiAffinity replaces spread.nodes.
+affinity: {}
+# Replaces spread.zones.
+topologySpreadConstraints: []
+updateStrategy: {}
+terminationGracePeriodSeconds: 60
+
+# Each takes enabled, initialDelaySeconds, periodSeconds, timeoutSeconds, successThreshold and failureThreshold.
+# The timeout is 5 s, and a start may take 60 periods of 10 s.
+startupProbe: {}
+livenessProbe: {}
+readinessProbe: {}
+
+# For the members and the restore Job. No value is evaluated as a template.
+extraEnvVars: []
+# The names of a ConfigMap and a secret with more variables.
+extraEnvVarsCM: ""
+extraEnvVarsSecret: ""
+extraVolumes: []
+# A mount at /tmp replaces the emptyDir in which a rehearsal of the archive runs.
+extraVolumeMounts: []
+# For the members only.
+initContainers: []
+sidecars: []
+# More objects to install.
+extraDeploy: []
+
 podLabels: {}
 podAnnotations: {}
+# Merged into a context with a read-only root, no privilege escalation and no capabilities.
+containerSecurityContext: {}
+# In both contexts, `enabled: false` leaves the choice to the platform, as OpenShift requires.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

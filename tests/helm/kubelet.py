@@ -53,13 +53,16 @@ class Pod:
             os.chown(directory, 0, group)
             directory.chmod(0o2775)
             return directory
+        directory = kubelet.directory / f"{volume['name']}-{self.metadata['uid']}"
+        directory.mkdir()
+        if "emptyDir" in volume:
+            directory.chmod(0o777)
+            return directory
         if source := volume.get("secret"):
             path, decode = path_of(self.metadata, "secrets", source["secretName"]), base64.b64decode
         else:
             source = volume["configMap"]
             path, decode = path_of(self.metadata, "configmaps", source["name"]), str.encode
-        directory = kubelet.directory / f"{volume['name']}-{self.metadata['uid']}"
-        directory.mkdir()
         for name, content in kubelet.api.get(path)["data"].items():
             (directory / name).write_bytes(decode(content))
             (directory / name).chmod(source["defaultMode"])
@@ -70,11 +73,19 @@ class Pod:
         self.has_started = True
         references = {"$$": "$"}
         for variable in self.definition.get("env", ()):
-            field = variable["valueFrom"]["fieldRef"]["fieldPath"].removeprefix("metadata.")
-            references[f"$({variable['name']})"] = self.metadata[field]
+            if "valueFrom" in variable:
+                field = variable["valueFrom"]["fieldRef"]["fieldPath"].removeprefix("metadata.")
+                references[f"$({variable['name']})"] = self.metadata[field]
         self.container.start(
             [re.sub(r"\$\$|\$\(\w+\)", lambda it: references.get(it[0], it[0]), word) for word in self.definition["args"]]
         )
+
+    def execute(self, *arguments, text=""):
+        """Like `kubectl exec -i`. A runtime links /dev/stdin, and gives the pipe to the container's user."""
+        if not (stdin := self.container.root / "dev/stdin").is_symlink():
+            stdin.symlink_to("/proc/self/fd/0")
+        with_pipe = ["sh", "-c", 'chown "$0" /proc/self/fd/0 && exec "$@"', self.container.config["User"]]
+        return run(*with_pipe, *self.container.prefix, PROGRAM, *arguments, input=text)
 
     def stop(self):
         """Send SIGTERM, and SIGKILL after the grace period. A pod that was ready must not need that."""

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import secrets
+import shlex
 from pathlib import Path
 
 import yaml
@@ -26,7 +27,7 @@ class Release:
 
     def __init__(self, kubelet, name, values):
         self.kubelet, self.api, self.name, self.values = kubelet, kubelet.api, name, values
-        self.namespace, self.data = f"of-{name}", {}
+        self.namespace, self.data, self.chart = f"of-{name}", {}, DEPLOY / "chart"
         self.path = self.api.create_namespace(self.namespace)
         self.kubectl("label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
         self.client = kubelet.container(Host(next(kubelet.host_numbers)), "client", "0:0")
@@ -38,7 +39,7 @@ class Release:
         return run("kubectl", f"--namespace={self.namespace}", *arguments, **options)
 
     def helm(self, command, *flags):
-        words = ["helm", command, self.name, DEPLOY / "chart", f"--namespace={self.namespace}"]
+        words = ["helm", command, self.name, self.chart, f"--namespace={self.namespace}"]
         return run(*words, "--values=-", *flags, input=json.dumps(self.values))
 
     def upgrade(self, *flags):
@@ -84,6 +85,16 @@ class Release:
             "--credentials=/files/keys/root-credentials.toml", "--tls-ca=/files/ca.crt",
             "--tls-cert=/files/tls.crt", "--tls-key=/files/tls.key", *arguments,
         )  # fmt: skip
+
+    def execute(self, *arguments, **options):
+        """Run the program in the first pod."""
+        return self.kubelet.pods[self.pods()[0]["metadata"]["uid"]].execute(*arguments, **options)
+
+    def follow_notes(self, command, pod=""):
+        notes = run("helm", "get", "notes", self.name, f"--namespace={self.namespace}").replace("\\\n", "")
+        (line,) = (it for it in notes.splitlines() if f"-- chainfire {command}" in it)
+        arguments, file = line.partition("-- chainfire ")[2].replace("POD", pod).split("<")
+        return self.execute(*shlex.split(arguments), text=Path(file).read_text())
 
     def write(self, **options):
         """Put a random pair. Return its revision."""

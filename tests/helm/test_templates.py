@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import subprocess
 import tempfile
 import tomllib
@@ -25,6 +26,9 @@ BAD_VALUES = {
     "storage.quota=1Mi": "at least 2Mi",
     "backup.everySeconds=9": "/backup/everySeconds",
     "podLabels.app=x": "selector",
+    "commonLabels.app=x": "selector",
+    "persistence.size=8Gi": "use storage.size",
+    "extraEnvVars[0].name=A,extraEnvVars[0].value=1": "/extraEnvVars/0/value",
     "prometheusRule.enabled=true": "requires serviceMonitor.enabled",
     "tls.certManager.issuerRef.name=x": "require tls.certManager.enabled",
     "settings.data_dir=/x": "managed by the chart",
@@ -179,6 +183,56 @@ class Templates(unittest.TestCase):
         job = pod(render(restore={"generation": 1, "archive": "file:///backup/a", "claim": "copy"}), "Job")
         self.assertIn({"name": "backup", "persistentVolumeClaim": {"claimName": "copy"}}, job["spec"]["volumes"])
 
+    def test_a_restore_at_the_first_install_creates_its_claim_and_keeps_it(self):
+        objects = render(serviceAccount={"create": True}, restore={"generation": 1, "archive": "s3://b", "member": 1})
+        (claim,), job = objects["PersistentVolumeClaim"], pod(objects, "Job")["spec"]
+        self.assertEqual(job["volumes"][0]["persistentVolumeClaim"]["claimName"], claim["metadata"]["name"])
+        self.assertEqual(claim["spec"], objects["StatefulSet"][0]["spec"]["volumeClaimTemplates"][0]["spec"])
+        self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
+        self.assertEqual(job["serviceAccountName"], objects["ServiceAccount"][0]["metadata"]["name"])
+
+    def test_the_default_sizes_are_small_and_follow_the_quota(self):
+        for storage, size in ({}, "4Gi"), ({"quota": "8Gi"}, "32Gi"), ({"quota": "300Mi"}, "2Gi"), ({"size": "9G"}, "9G"):
+            claims = render(storage=storage)["StatefulSet"][0]["spec"]["volumeClaimTemplates"]
+            self.assertEqual([it["spec"]["resources"]["requests"]["storage"] for it in claims], [size, size])
+
+    def test_the_values_of_a_platform_reach_their_objects(self):
+        values = yaml.safe_load((ROOT / "tests/helm/platform.yaml").read_text())
+        objects = render(**values, **MONITORING, tls={"certManager": {"enabled": True}}, restore={"generation": 1, "file": "x"})
+        for entry in [it for kind in objects.values() for it in kind] + [pod(objects), pod(objects, "Job")]:
+            self.assertEqual(entry["metadata"]["labels"]["app.kubernetes.io/instance"], "db")
+            self.assertEqual(entry["metadata"]["labels"]["team"], "1.10")
+            self.assertEqual(entry["metadata"]["annotations"]["owner"], values["commonAnnotations"]["owner"])
+        for kind in ("Job", "StatefulSet"):
+            spec = pod(objects, kind)["spec"]
+            (container,) = spec["containers"]
+            self.assertRegex(container["image"], "^mirror.test/team/chainfire:")
+            self.assertEqual(spec["imagePullSecrets"], [{"name": "mirror"}])
+            self.assertEqual(spec["affinity"]["nodeAffinity"], values["affinity"]["nodeAffinity"])
+            self.assertEqual(container["env"][1:], values["extraEnvVars"])
+            self.assertEqual(container["volumeMounts"][-1:], values["extraVolumeMounts"])
+            self.assertEqual(spec["volumes"][-1:], values["extraVolumes"])
+        self.assertIn("podAntiAffinity", spec["affinity"])
+        self.assertEqual(container["readinessProbe"]["timeoutSeconds"], 9)
+        self.assertNotIn("livenessProbe", container)
+        headless, client = (it["spec"] for it in objects["Service"])
+        self.assertEqual((headless.get("type"), client["type"], client["ports"][1]["nodePort"]), (None, "NodePort", 32379))
+        rules = objects["NetworkPolicy"][0]["spec"]["ingress"]
+        self.assertEqual([it for it in rules if "from" not in it], [{"ports": [{"port": 4604}]}])
+
+    def test_a_default_can_be_switched_off(self):
+        mount = {"name": "large", "mountPath": "/tmp/"}
+        contexts = {"podSecurityContext": {"enabled": False}, "containerSecurityContext": {"readOnlyRootFilesystem": False}}
+        spec = pod(render(**contexts, extraVolumeMounts=[mount]))["spec"]
+        self.assertNotIn("securityContext", spec)
+        self.assertIs(spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"], False)
+        self.assertEqual([it for it in spec["containers"][0]["volumeMounts"] if "tmp" in it["mountPath"]], [mount])
+
+    def test_a_copy_of_the_chart_loads(self):
+        with tempfile.TemporaryDirectory() as directory:
+            copy = shutil.copytree(ROOT / "deploy/chart", Path(directory, "chart"), symlinks=True)
+            subprocess.run(["helm", "template", copy], stdout=subprocess.DEVNULL, check=True)
+
     def test_an_existing_issuer_replaces_the_generated_ca(self):
         issuer = {"name": "company", "kind": "ClusterIssuer"}
         objects = render(maxReplicas=7, tls={"certManager": {"enabled": True, "issuerRef": issuer}})
@@ -194,7 +248,7 @@ class Templates(unittest.TestCase):
         (service,) = (
             it for it in objects["Service"] if any(port["name"] == endpoint["port"] for port in it["spec"]["ports"])
         )
-        self.assertEqual(service["metadata"]["labels"], monitor["selector"]["matchLabels"])
+        self.assertEqual(monitor["selector"]["matchLabels"], {"app": service["metadata"]["labels"]["app"]})
         self.assertNotIn("prometheus.io/scrape", pod(objects)["metadata"]["annotations"])
 
 

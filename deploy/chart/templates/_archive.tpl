@@ -1,23 +1,31 @@
-{{/* What a pod needs to reach the bucket. Each takes .Values.archive. */}}
+{{/* What a pod needs to reach the bucket. */}}
 
-{{/* The container's env and envFrom. */}}
+{{/* The container's env and envFrom. Takes the root and .Values.archive. */}}
 {{- define "chainfire.environment" -}}
+{{- $values := (first .).Values }}
+{{- $archive := last . -}}
 env:
   - name: POD
     valueFrom:
       fieldRef: {fieldPath: metadata.name}
-  {{- with .endpoint }}
+  {{- with $archive.endpoint }}
   - {name: AWS_ENDPOINT_URL, value: {{ quote . }}}
   {{- end }}
-  {{- with .region }}
+  {{- with $archive.region }}
   - {name: AWS_REGION, value: {{ quote . }}}
   {{- end }}
-  {{- if .caSecret }}
+  {{- if $archive.caSecret }}
   - {name: AWS_CA_BUNDLE, value: /archive-ca/ca.crt}
   {{- end }}
-{{- with .credentialsSecret }}
+  {{- include "chainfire.items" $values.extraEnvVars | nindent 2 }}
+{{- if or $archive.credentialsSecret $values.extraEnvVarsCM $values.extraEnvVarsSecret }}
 envFrom:
+  {{- with $values.extraEnvVarsCM }}
+  - configMapRef: {name: {{ quote . }}}
+  {{- end }}
+  {{- range list $archive.credentialsSecret $values.extraEnvVarsSecret | compact }}
   - secretRef: {name: {{ quote . }}}
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -2,9 +2,65 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
-{{/* Also the selector, which is immutable. */}}
-{{- define "chainfire.labels" -}}
+{{/* A selector is immutable, so it has none of the standard labels. */}}
+{{- define "chainfire.selector" -}}
 {app: {{ include "chainfire.name" . | quote }}}
+{{- end }}
+
+{{/* Any value on one line. JSON leaves U+0085 unescaped, and YAML reads it as a line break. */}}
+{{- define "chainfire.json" -}}
+{{ toJson . | replace "\u0085" "\\u0085" }}
+{{- end }}
+
+{{/* The items of a list. */}}
+{{- define "chainfire.items" -}}
+{{- range . }}
+- {{ include "chainfire.json" . }}
+{{- end }}
+{{- end }}
+
+{{/* The fields of a map that are not empty. */}}
+{{- define "chainfire.fields" -}}
+{{- range $field, $value := . }}
+{{- if $value }}
+{{ $field }}: {{ include "chainfire.json" $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the root, and a map with the object's own labels and annotations. */}}
+{{- define "chainfire.metadata" -}}
+{{- $root := first . }}
+{{- $own := last . | default dict }}
+{{- $values := $root.Values }}
+{{- $labels := dict
+  "app" (include "chainfire.name" $root)
+  "app.kubernetes.io/name" ($values.nameOverride | default $root.Chart.Name)
+  "app.kubernetes.io/instance" $root.Release.Name
+  "app.kubernetes.io/component" "database"
+  "app.kubernetes.io/version" ($values.image.tag | default $root.Chart.AppVersion | trunc 63 | trimAll "-_.")
+  "app.kubernetes.io/managed-by" $root.Release.Service
+  "helm.sh/chart" (printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_.") -}}
+labels: {{- mergeOverwrite $labels ($values.commonLabels | default dict) ($own.labels | default dict) | toYaml | nindent 2 }}
+{{- with mergeOverwrite dict ($values.commonAnnotations | default dict) ($own.annotations | default dict) }}
+annotations:
+  {{- range $key, $value := . }}
+  {{ quote $key }}: {{ quote $value }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "chainfire.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $account.name | default .Values.serviceAccountName | default (empty $account.create | ternary "" (include "chainfire.name" .)) }}
+{{- end }}
+
+{{/* Takes a securityContext, which `enabled: false` omits. */}}
+{{- define "chainfire.securityContext" -}}
+{{- if and . (dig "enabled" true .) -}}
+securityContext: {{- omit . "enabled" | toYaml | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{- define "chainfire.tlsSecret" -}}
@@ -57,42 +113,35 @@ restored=restored.invalid:4602
 {{- define "chainfire.pod" -}}
 # Kubernetes would set CHAINFIRE_* variables for the services.
 enableServiceLinks: false
-automountServiceAccountToken: false
-{{- with .Values.podSecurityContext }}
-securityContext: {{- toYaml . | nindent 2 }}
+automountServiceAccountToken: {{ .Values.automountServiceAccountToken | default false }}
+{{ include "chainfire.securityContext" .Values.podSecurityContext }}
+{{- $secrets := list }}
+{{- range list (.Values.global).imagePullSecrets .Values.image.pullSecrets .Values.imagePullSecrets }}
+  {{- range . }}
+    {{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) }}
+  {{- end }}
 {{- end }}
-{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "serviceAccountName" "tolerations" }}
-{{- if $value }}
-{{ dict $field $value | toYaml }}
-{{- end }}
-{{- end }}
+{{- include "chainfire.fields" (dict "imagePullSecrets" (uniq $secrets) "serviceAccountName" (include "chainfire.serviceAccount" .)) }}
+{{- include "chainfire.fields" (pick .Values "hostAliases" "nodeSelector" "priorityClassName" "runtimeClassName" "schedulerName" "tolerations") }}
 {{- end }}
 
 {{- define "chainfire.container" -}}
-{{- with .Values.image -}}
-image: "{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
+{{- with .Values.image }}
+{{- $registry := ($.Values.global).imageRegistry | default .registry | default "" | trimSuffix "/" }}
+{{- $hasHost := regexMatch "^([^/]*[.:][^/]*|localhost)/" .repository }}
+{{- $prefix := or $hasHost (empty $registry) | ternary "" (print $registry "/") -}}
+image: "{{ $prefix }}{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
 imagePullPolicy: {{ .pullPolicy }}
 {{- end }}
 {{- with .Values.resources }}
 resources: {{- toYaml . | nindent 2 }}
 {{- end }}
-securityContext:
-  readOnlyRootFilesystem: true
-  allowPrivilegeEscalation: false
-  capabilities: {drop: [ALL]}
+{{- $context := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
+{{ include "chainfire.securityContext" (mergeOverwrite $context (.Values.containerSecurityContext | default dict)) }}
 {{- end }}
 
 {{- define "chainfire.keysVolume" -}}
 {{- $secret := .Values.clusterKeySecret | default (print (include "chainfire.name" .) "-keys") -}}
 - name: keys
   secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
-{{- end }}
-
-{{- define "chainfire.claim" -}}
-accessModes: [ReadWriteOnce]
-{{- with .className }}
-storageClassName: {{ quote . }}
-{{- end }}
-resources:
-  requests: {storage: {{ .size }}}
 {{- end }}

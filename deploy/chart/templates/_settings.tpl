@@ -1,14 +1,14 @@
 {{- define "chainfire.quotaBytes" -}}
 {{- $units := dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
-{{- mul (regexFind "[0-9]+" .Values.storage.quota) (trunc -2 .Values.storage.quota | get $units) }}
+{{- $quota := .Values.storage.quota | default "8Gi" }}
+{{- mul (regexFind "[0-9]+" $quota) (trunc -2 $quota | get $units) }}
 {{- end }}
 
 {{/* The scalars of a map as TOML. toToml would write the integers of a values file as floats. */}}
 {{- define "chainfire.scalars" -}}
 {{- range $key, $value := . }}
 {{- if not (kindIs "map" $value) }}
-{{- /* JSON leaves U+0085 unescaped, and YAML reads it as a line break. */}}
-{{ $key }} = {{ toJson $value | replace "\u0085" "\\u0085" }}
+{{ $key }} = {{ include "chainfire.json" $value }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -5,6 +5,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ quote $name }}
+  {{- include "chainfire.metadata" (list . dict) | nindent 2 }}
 spec:
   secretName: {{ include "chainfire.tlsSecret" . | quote }}
   issuerRef: {{ $options.issuerRef | default (dict "name" (print $name "-ca")) | toJson }}
@@ -35,6 +36,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ $name }}-self-signed
+  {{- include "chainfire.metadata" (list . dict) | nindent 2 }}
 spec:
   selfSigned: {}
 ---
@@ -42,6 +44,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ $name }}-ca
+  {{- include "chainfire.metadata" (list . dict) | nindent 2 }}
 spec:
   isCA: true
   commonName: {{ $name }} CA
@@ -55,6 +58,7 @@ apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
   name: {{ $name }}-ca
+  {{- include "chainfire.metadata" (list . dict) | nindent 2 }}
 spec:
   ca: {secretName: {{ $name }}-ca}
 {{- end }}

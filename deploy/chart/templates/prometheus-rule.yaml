@@ -3,7 +3,7 @@
 {{- $job := include "chainfire.job" . }}
 {{- $matcher := printf "job=%q" $job }}
 {{- /* Restrict every selector to this release, or each release would repeat the alerts of the others. */}}
-{{- range required "the chart's alerts.yml must be a link to deploy/alerts.yml, or a copy" $alerts.groups }}
+{{- range required "the chart's alerts.yml has no rules" $alerts.groups }}
   {{- range .rules }}
     {{- $expr := replace `job="chainfire"` $matcher .expr }}
     {{- $expr = regexReplaceAll `\bchainfire_\w+` $expr (printf "${0}{%s}" $matcher) | replace "}{" "," }}
@@ -16,6 +16,6 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ include "chainfire.name" . | quote }}
-  labels: {{ .Values.prometheusRule.labels | default dict | toJson }}
+  {{- include "chainfire.metadata" (list . .Values.prometheusRule) | nindent 2 }}
 spec: {{- toYaml $alerts | nindent 2 }}
 {{- end }}

@@ -8,20 +8,16 @@ empty, and join it.
 {{- $archive := and $restore.archive .Values.archive | default dict }}
 {{- $claim := include "chainfire.sourceClaim" . }}
 {{- $member := printf "%s-%d" $name (int $restore.member) }}
-{{- /* Each bump exceeds the sum of all earlier ones, so no revision is reused, whichever backup is restored. */}}
-{{- $bump := 500000000 }}
-{{- range until (int $restore.generation) }}{{ $bump = mul $bump 2 }}{{ end -}}
+{{- $labels := mergeOverwrite (dict "app" (print $name "-restore") "app.kubernetes.io/component" "restore") (.Values.podLabels | default dict) -}}
 metadata:
-  labels: {{- merge (dict "app" (print $name "-restore")) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
-  {{- with .Values.podAnnotations }}
-  annotations:
-    {{- range $key, $value := . }}
-    {{ quote $key }}: {{ quote $value }}
-    {{- end }}
-  {{- end }}
+  {{- include "chainfire.metadata" (list . (dict "labels" $labels "annotations" .Values.podAnnotations)) | nindent 2 }}
 spec:
   restartPolicy: Never
   {{- include "chainfire.pod" . | nindent 2 }}
+  {{- with (.Values.affinity).nodeAffinity }}
+  affinity:
+    nodeAffinity: {{ toJson . }}
+  {{- end }}
   containers:
     - name: restore
       {{- include "chainfire.container" . | nindent 6 }}
@@ -44,12 +40,17 @@ spec:
         - --new-cluster
         - --name={{ $member }}
         - --initial-cluster={{ $member }}={{ $member }}.{{ $name }}:4602
+        {{- if .Values.image.tag | default "" | regexMatch `^v?0\.4\b` }}
+        {{- /* That release lacks --generation. */}}
+        {{- $bump := 500000000 }}
+        {{- range until (int $restore.generation) }}{{ $bump = mul $bump 2 }}{{ end }}
         - --bump-revision={{ $bump }}
+        {{- else }}
+        - --generation={{ int $restore.generation }}
+        {{- end }}
         {{- end }}
         - --cluster-key=/keys/cluster-key.toml
-      {{- with $archive }}
-      {{- include "chainfire.environment" . | nindent 6 }}
-      {{- end }}
+      {{- include "chainfire.environment" (list . $archive) | nindent 6 }}
       volumeMounts:
         - {name: data, mountPath: /data}
         {{- if $claim }}
@@ -58,6 +59,12 @@ spec:
         - {name: keys, mountPath: /keys, readOnly: true}
         {{- if $archive.caSecret }}
         - {name: archive-ca, mountPath: /archive-ca, readOnly: true}
+        {{- end }}
+        {{- range $mount := .Values.extraVolumeMounts }}
+        {{- /* The Job does not have all of the members' own volumes. */}}
+        {{- if not (has .name (list "backup" "config" "tls" "archive-ca")) }}
+        - {{ include "chainfire.json" $mount }}
+        {{- end }}
         {{- end }}
   volumes:
     - name: data
@@ -70,6 +77,7 @@ spec:
     {{- include "chainfire.archiveCaVolume" $archive | nindent 4 }}
     {{- end }}
     {{- include "chainfire.keysVolume" . | nindent 4 }}
+    {{- include "chainfire.items" .Values.extraVolumes | nindent 4 }}
 {{- end }}
 
 {{- /* The template of a Job is immutable, so other values need another name. */}}
@@ -82,7 +90,8 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "chainfire.restoreJob" . }}
-  labels: {app: {{ include "chainfire.name" . }}-restore}
+  {{- $labels := dict "app" (print (include "chainfire.name" .) "-restore") "app.kubernetes.io/component" "restore" }}
+  {{- include "chainfire.metadata" (list . (dict "labels" $labels)) | nindent 2 }}
 spec:
   backoffLimit: 0
   template: {{- include "chainfire.restorePod" . | nindent 4 }}

@@ -3,10 +3,10 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "chainfire.name" . | quote }}
-  labels: {{ .Values.serviceMonitor.labels | default dict | toJson }}
+  {{- include "chainfire.metadata" (list . .Values.serviceMonitor) | nindent 2 }}
 spec:
   selector:
-    matchLabels: {{ include "chainfire.labels" . }}
+    matchLabels: {{ include "chainfire.selector" . }}
   endpoints:
     # Only the headless service has this port, so each pod is scraped once, ready or not.
     - port: metrics

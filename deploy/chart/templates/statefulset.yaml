@@ -4,57 +4,59 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ quote $name }}
-  annotations:
-    chainfire/restore-generation: {{ int .Values.restore.generation | quote }}
-    {{- if or .Values.restore.file .Values.restore.archive }}
-    chainfire/restore-job: {{ include "chainfire.restoreJob" . }}
-    {{- end }}
+  {{- $restore := dict "chainfire/restore-generation" (int .Values.restore.generation | toString) }}
+  {{- if or .Values.restore.file .Values.restore.archive }}
+  {{- $_ := set $restore "chainfire/restore-job" (include "chainfire.restoreJob" .) }}
+  {{- end }}
+  {{- include "chainfire.metadata" (list . (dict "annotations" $restore)) | nindent 2 }}
 spec:
   serviceName: {{ quote $name }}
   replicas: {{ include "chainfire.replicas" . }}
   # A new cluster is bootstrapped when all initial members run.
   podManagementPolicy: Parallel
+  {{- include "chainfire.fields" (pick .Values "updateStrategy") | nindent 2 }}
   selector:
-    matchLabels: {{ include "chainfire.labels" . }}
+    matchLabels: {{ include "chainfire.selector" . }}
   template:
     metadata:
-      labels: {{- merge (dict "app" $name) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- $annotations := dict "checksum/settings" (include "chainfire.settings" . | sha256sum) }}
       {{- if not .Values.serviceMonitor.enabled }}
       {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "4604") }}
       {{- end }}
-      annotations:
-        {{- range $key, $value := mergeOverwrite $annotations (.Values.podAnnotations | default dict) }}
-        {{ quote $key }}: {{ quote $value }}
-        {{- end }}
+      {{- $_ := mergeOverwrite $annotations (.Values.podAnnotations | default dict) }}
+      {{- include "chainfire.metadata" (list . (dict "labels" .Values.podLabels "annotations" $annotations)) | nindent 6 }}
     spec:
       # On SIGTERM a node transfers leadership and finishes its requests.
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 60 | int }}
       {{- include "chainfire.pod" . | nindent 6 }}
-      {{- if ne .Values.spread.nodes "none" }}
+      {{- include "chainfire.fields" (pick .Values "initContainers" "topologySpreadConstraints") | nindent 6 }}
+      {{- if or (eq .Values.spread.nodes "none") (.Values.affinity).podAntiAffinity }}
+      {{- include "chainfire.fields" (pick .Values "affinity") | nindent 6 }}
+      {{- else }}
       affinity:
+        {{- include "chainfire.fields" .Values.affinity | nindent 8 }}
         podAntiAffinity:
           {{- if eq .Values.spread.nodes "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{ include "chainfire.labels" . }}
+                matchLabels: {{ include "chainfire.selector" . }}
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{ include "chainfire.labels" . }}
+                  matchLabels: {{ include "chainfire.selector" . }}
           {{- end }}
       {{- end }}
-      {{- if ne .Values.spread.zones "none" }}
+      {{- if and (ne .Values.spread.zones "none") (not .Values.topologySpreadConstraints) }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
-            matchLabels: {{ include "chainfire.labels" . }}
+            matchLabels: {{ include "chainfire.selector" . }}
       {{- end }}
       containers:
         - name: chainfire
@@ -77,20 +79,26 @@ spec:
             - --advertise-peer=$(POD).{{ $name }}:4602
             - --advertise-http=$(POD).{{ $name }}:4603
             - --advertise-etcd=$(POD).{{ $name }}:2379
-          {{- include "chainfire.environment" $archive | nindent 10 }}
+          {{- include "chainfire.environment" (list . $archive) | nindent 10 }}
           ports:
             - {name: client, containerPort: 4601}
             - {name: peer, containerPort: 4602}
             - {name: http, containerPort: 4603}
             - {name: etcd, containerPort: 2379}
             - {name: metrics, containerPort: 4604}
-          startupProbe:
-            httpGet: {path: /livez, port: metrics}
-            failureThreshold: 60
-          livenessProbe:
-            httpGet: {path: /livez, port: metrics}
-          readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+          {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz" }}
+          {{- $options := dict "enabled" true "timeoutSeconds" 5 "failureThreshold" (eq $probe "startupProbe" | ternary 60 3) }}
+          {{- $_ := mergeOverwrite $options (get $.Values $probe | default dict) }}
+          {{- if $options.enabled }}
+          {{ $probe }}:
+            httpGet: {path: {{ $path }}, port: metrics}
+            {{- include "chainfire.fields" (omit $options "enabled") | nindent 12 }}
+          {{- end }}
+          {{- end }}
+          {{- $needsTmp := true }}
+          {{- range .Values.extraVolumeMounts }}
+          {{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/tmp") }}
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- if .Values.backup.enabled }}
@@ -102,6 +110,12 @@ spec:
             {{- if $archive.caSecret }}
             - {name: archive-ca, mountPath: /archive-ca, readOnly: true}
             {{- end }}
+            {{- if $needsTmp }}
+            # For commands that run in the pod, such as a rehearsal of the archive.
+            - {name: chainfire-tmp, mountPath: /tmp}
+            {{- end }}
+            {{- include "chainfire.items" .Values.extraVolumeMounts | nindent 12 }}
+        {{- include "chainfire.items" .Values.sidecars | nindent 8 }}
       volumes:
         - name: config
           configMap: {name: {{ quote $name }}}
@@ -111,12 +125,16 @@ spec:
         {{- if $archive.caSecret }}
         {{- include "chainfire.archiveCaVolume" $archive | nindent 8 }}
         {{- end }}
+        {{- if $needsTmp }}
+        - {name: chainfire-tmp, emptyDir: {}}
+        {{- end }}
+        {{- include "chainfire.items" .Values.extraVolumes | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
-      spec: {{- include "chainfire.claim" .Values.storage | nindent 8 }}
+      spec: {{- include "chainfire.claim" (list . "data") | nindent 8 }}
     {{- if .Values.backup.enabled }}
     - metadata:
         name: backup
-      spec: {{- include "chainfire.claim" .Values.backup | nindent 8 }}
+      spec: {{- include "chainfire.claim" (list . "backup") | nindent 8 }}
     {{- end }}

@@ -16,11 +16,27 @@
 {{- if gt $replicas (int .Values.maxReplicas) }}
   {{- fail "replicas exceeds maxReplicas; raise maxReplicas first, and add the new pods' names to your certificate" }}
 {{- end }}
-{{- if eq .Values.storage.quota "1Mi" }}
+{{- if eq (.Values.storage.quota | default "") "1Mi" }}
   {{- fail "storage.quota must be at least 2Mi" }}
 {{- end }}
-{{- if hasKey (.Values.podLabels | default dict) "app" }}
-  {{- fail "podLabels.app is the selector of the StatefulSet; use another label" }}
+{{- range $value, $labels := pick .Values "podLabels" "commonLabels" }}
+  {{- if hasKey ($labels | default dict) "app" }}
+    {{- fail (printf "%s.app is the selector of the StatefulSet; use another label" $value) }}
+  {{- end }}
+{{- end }}
+{{- $equivalents := dict
+  "replicaCount" "replicas" "persistence" "storage.size and storage.className" "pdb" "podDisruptionBudget"
+  "podAntiAffinityPreset" "spread.nodes" "metrics" "serviceMonitor and prometheusRule" "auth" "clusterKeySecret and tls"
+  "disasterRecovery" "backup or archive" "startFromSnapshot" "restore" }}
+{{- range $other, $own := $equivalents }}
+  {{- if hasKey $.Values $other }}
+    {{- fail (printf "this chart has no value %s; use %s" $other $own) }}
+  {{- end }}
+{{- end }}
+{{- range .Values.extraEnvVars }}
+  {{- if eq .name "POD" }}
+    {{- fail "the variable POD is the member's name; remove it from extraEnvVars" }}
+  {{- end }}
 {{- end }}
 {{- if and .Values.prometheusRule.enabled (not .Values.serviceMonitor.enabled) }}
   {{- fail "prometheusRule.enabled requires serviceMonitor.enabled, which sets the job label that the rules select" }}
@@ -53,8 +69,9 @@
   {{- fail "backup.enabled is false; set restore.claim to the claim that has the backup" }}
 {{- end }}
 {{- $archive := .Values.archive | default dict }}
-{{- if and (or $archive.url (and $restore.archive (not $claim))) (not (or $archive.credentialsSecret .Values.serviceAccountName)) }}
-  {{- fail "the archive needs credentials; set archive.credentialsSecret or serviceAccountName" }}
+{{- $credentials := or $archive.credentialsSecret (include "chainfire.serviceAccount" .) .Values.extraEnvVars .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
+{{- if and (or $archive.url (and $restore.archive (not $claim))) (not $credentials) }}
+  {{- fail "the archive needs credentials; set archive.credentialsSecret or serviceAccount" }}
 {{- end }}
 {{- if and (or $restore.toTime $restore.toRevision) (not $restore.archive) }}
   {{- fail "restore.toTime and restore.toRevision require restore.archive; clear them with it" }}
