@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, LogId, NodeId};
@@ -40,10 +41,15 @@ pub enum ElectionStep {
     Waiting,
     /// It has fenced etcd's files, and voted for this member.
     Voted(Rank),
-    /// Its data is the source.
+    /// Its log is elected.
     Won,
     /// Its data directory is complete.
     Finished,
+    /// Its log is elected, and the cluster starts with this offer of another member.
+    HandedOver {
+        member: u64,
+        offer: u64,
+    },
 }
 
 /// What a member needs to enter the cluster after the changeover.
@@ -53,4 +59,102 @@ pub struct Invitation {
     /// The node ID of each etcd member that has not entered yet.
     pub awaited: BTreeMap<u64, NodeId>,
     pub peers: BTreeMap<NodeId, String>,
+}
+
+/// A question to a member that has opened etcd's files. Release 0.4 answers none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    State,
+    /// Asks whether its log has this entry and all later ones.
+    Log {
+        log: Rank,
+        from: Anchor,
+    },
+    /// Asks for the first requests after an index.
+    Requests {
+        log: Rank,
+        after: u64,
+    },
+}
+
+/// The answer to the [`Query`] of the same name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    State(MemberState),
+    Log(Checkpoint, LogEnd),
+    Requests(RequestPage),
+}
+
+/// A replaced member, whether or not it counts towards the majority yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberState {
+    /// etcd's cluster ID.
+    pub cluster: u64,
+    pub elector: Elector,
+    pub offer: Option<Offer>,
+}
+
+/// A converted state with which the new cluster could start. It does not survive a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    /// The log that is applied to its end.
+    pub log: Rank,
+    /// Random.
+    pub id: u64,
+    pub state_bytes: u64,
+}
+
+/// An entry of etcd's log. The hash of its data tells two restores of one cluster apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Anchor {
+    pub id: LogId,
+    pub hash: [u8; 32],
+}
+
+/// What etcd's database holds after the entry at `index`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub index: u64,
+    pub revision: u64,
+    pub compact_revision: u64,
+    pub auth_revision: u64,
+    /// Covers the ID and the TTL of each lease.
+    pub leases_hash: [u8; 32],
+}
+
+/// The cluster as of the last entry of a log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The member's current term, and the index of that entry.
+    pub position: LogId,
+    /// In the order of their node IDs, from 1.
+    pub members: Vec<EtcdMember>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdMember {
+    pub id: u64,
+    /// Empty until the member has started.
+    pub name: String,
+    pub peer_urls: Vec<String>,
+    pub client_urls: Vec<String>,
+    pub is_learner: bool,
+}
+
+/// The requests among consecutive entries of etcd's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestPage {
+    pub requests: Vec<LoggedRequest>,
+    /// The index of the last of those entries.
+    pub through: u64,
+}
+
+/// An entry that may change keys, leases, alarms, users or roles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedRequest {
+    pub index: u64,
+    /// The number of its field in `data`.
+    pub kind: u64,
+    /// etcd's `InternalRaftRequest`.
+    pub data: Bytes,
 }

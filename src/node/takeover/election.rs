@@ -11,15 +11,7 @@ use crate::types::takeover::{ElectionStep, Elector, Rank};
 
 /// Returns a member's next step. Its information about the others may be incomplete and outdated.
 pub(super) fn next_step(own: &Elector, others: &[Elector]) -> ElectionStep {
-    let all = || others.iter().chain([own]);
-    let has_quorum = |candidate: &Elector, supports: &dyn Fn(&Elector) -> bool| {
-        let counts = |member: &&u64| all().any(|it| it.rank.member == **member && supports(it));
-        let sets = &candidate.voter_sets;
-        sets.iter().any(|set| set.contains(&candidate.rank.member))
-            && sets.iter().all(|set| 2 * set.iter().filter(counts).count() > set.len())
-    };
-    let electable = all().filter(|it| has_quorum(it, &|voter| voter.rank <= it.rank));
-    let best = electable.map(|it| it.rank).max().filter(|best| *best >= own.rank);
+    let best = candidates(own, others).into_iter().max();
     // A changed rank means that the member ran etcd again before it voted.
     let has_withdrawn = |rank: Rank| {
         let is_out = |it: &Elector| {
@@ -30,7 +22,8 @@ pub(super) fn next_step(own: &Elector, others: &[Elector]) -> ElectionStep {
     match (own.step, best) {
         (ElectionStep::Waiting, Some(best)) => ElectionStep::Voted(best),
         (ElectionStep::Voted(vote), _)
-            if vote == own.rank && has_quorum(own, &|it| it.step == own.step) =>
+            if vote == own.rank
+                && has_quorum(own, others.iter().chain([own]).filter(|it| it.step == own.step)) =>
         {
             ElectionStep::Won
         }
@@ -41,6 +34,20 @@ pub(super) fn next_step(own: &Elector, others: &[Elector]) -> ElectionStep {
         }
         (step, _) => step,
     }
+}
+
+/// Returns the logs that could win among these members, and for which `own` may vote.
+pub(super) fn candidates(own: &Elector, others: &[Elector]) -> Vec<Rank> {
+    let all = || others.iter().chain([own]);
+    let electable = all().filter(|it| has_quorum(it, all().filter(|voter| voter.rank <= it.rank)));
+    electable.map(|it| it.rank).filter(|rank| *rank >= own.rank).collect()
+}
+
+fn has_quorum<'a>(candidate: &Elector, voters: impl Iterator<Item = &'a Elector> + Clone) -> bool {
+    let counts = |member: &&u64| voters.clone().any(|it| it.rank.member == **member);
+    let sets = &candidate.voter_sets;
+    sets.iter().any(|set| set.contains(&candidate.rank.member))
+        && sets.iter().all(|set| 2 * set.iter().filter(counts).count() > set.len())
 }
 
 #[cfg(test)]

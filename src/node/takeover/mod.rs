@@ -1,13 +1,17 @@
 //! Takes over a member of an etcd cluster in its own directory, before the node starts.
 //!
 //! ```text
-//!   convert --> wait for a majority --> fence and vote --> win --> start with the converted state
-//!      |                |                     |
-//!      +----------------+---------------------+--> another member serves: fence, start empty
+//!   convert --> wait for a majority --> convert the rest --> fence and vote --> start with that state
+//!      |                |               of the best log            |
+//!      +----------------+---------------------+--------------------+--> another member serves:
+//!                                                                       fence, start empty
 //! ```
 //!
+//! `election` chooses a log, `conversion` converts it, and `handover` chooses the *source*: the
+//! member that starts with the result.
+//!
 //! # Invariants
-//! - A member counts towards the majority only after its conversion has succeeded, so bad data is
+//! - A member fences etcd's files only after the log that it votes for is converted, so bad data is
 //!   detected while a rollback to etcd is still possible.
 //! - The new cluster has etcd's voters, so only a majority of them acknowledges a write.
 //! - The listeners stay bound from here on. During the changeover, new connections wait in their
@@ -16,9 +20,12 @@
 //! # On failure
 //! The next start converts again, and resumes at the recorded step.
 
+mod conversion;
 mod election;
 pub mod forecast;
 mod forwarding;
+mod handover;
+mod participant;
 mod ports;
 mod proxy;
 mod queries;
@@ -29,18 +36,17 @@ mod survey;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytesize::ByteSize;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::conversion::Conversion;
+use self::handover::Situation;
+use self::participant::Participant;
 use self::ports::{Port, Service};
 use self::source::SOURCE_NODE;
 use self::status::Status;
@@ -61,27 +67,27 @@ use crate::rpc::peer::takeover::ReportExchange;
 use crate::runtime::{Tasks, blocking};
 use crate::storage::detached::finish_takeover;
 use crate::storage::directory::takeover::{Takeover, begin_without_files, is_unused};
+use crate::storage::environment::disk_space;
 use crate::storage::names::ETCD_FENCED;
-use crate::storage::{Identity, StateStore, StorageError};
-use crate::types::takeover::{ElectionStep, Elector, Invitation, Rank, Report};
+use crate::storage::{Identity, StateStore, StorageError, durable_file};
+use crate::types::takeover::{ElectionStep, Invitation, Rank, Report};
 use crate::types::{ClusterId, NodeId};
-
-/// How often a conversion reports its progress.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 struct Member<'a> {
     config: &'a NodeConfig,
     directory: Arc<Takeover>,
-    /// The operator's cluster key, or a new one that is kept only if this member wins.
+    /// The operator's cluster key, or a new one that is kept only if this member is the source.
     key: ClusterKey,
     status: watch::Sender<Status>,
     listeners: &'a Listeners,
     servers: Mutex<Vec<ListenerHandle>>,
+    /// Set once etcd's files are open.
+    participant: Arc<OnceLock<Arc<Participant>>>,
 }
 
 enum Outcome {
     /// This member's data becomes that of the etcd cluster with this ID.
-    Won(Converted, u64),
+    Source(Converted, u64),
     /// The cluster has changed over. The number is etcd's ID of this member.
     Invited(Invitation, u64),
 }
@@ -106,7 +112,11 @@ pub(super) async fn run(
         return Ok(None);
     };
     let key = load_key(config)?;
-    let exchange = ReportExchange::new(Some(&key), mode.trusts_network);
+    let participant = Arc::new(OnceLock::<Arc<Participant>>::new());
+    let opened = Arc::clone(&participant);
+    let respond = move |query| opened.get().ok_or("it is reading etcd's log")?.answer(query);
+    let exchange =
+        ReportExchange::new(Some(&key), mode.trusts_network).with_responder(Arc::new(respond));
     let listeners = Listeners::bind(config, certificates, tasks).await?;
     let status = watch::Sender::new(Status {
         own: Report::Converting,
@@ -121,6 +131,7 @@ pub(super) async fn run(
         status,
         listeners: &listeners,
         servers: Mutex::default(),
+        participant,
     };
     member.report("reading etcd's log".to_owned());
     for listener in listeners.more_peers.iter().chain([&listeners.peer]) {
@@ -163,7 +174,7 @@ impl Member<'_> {
     async fn take_part(
         &self,
         survey: &Survey<'_>,
-        step: ElectionStep,
+        mut step: ElectionStep,
     ) -> Result<Outcome, StartError> {
         let config = self.config;
         let (settings, path) = (config.clone(), self.directory.source());
@@ -182,11 +193,14 @@ impl Member<'_> {
                 return Err(failed(config, objection));
             }
             etcd.remove_other_members();
+            if let ElectionStep::HandedOver { .. } = step {
+                step = ElectionStep::Won;
+            }
         }
         let etcd = Arc::new(etcd);
         self.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
         tokio::select! {
-            outcome = self.decide(&etcd, step) => outcome,
+            outcome = Box::pin(self.decide(survey, &etcd, step)) => outcome,
             error = Box::pin(forwarding::maintain(&self.status, survey, &etcd)) => Err(error),
             never = status::poll(&self.status, survey.exchange, survey.tls) => match never {},
         }
@@ -194,132 +208,142 @@ impl Member<'_> {
 
     async fn decide(
         &self,
+        survey: &Survey<'_>,
         etcd: &Arc<MemberDirectory>,
         step: ElectionStep,
     ) -> Result<Outcome, StartError> {
-        let (cluster, cancel) = (etcd.wal.cluster_id, CancellationToken::new());
-        let invited = |invitation| Outcome::Invited(invitation, etcd.wal.member_id);
-        let _cancel_at_shutdown = cancel.clone().drop_guard();
-        let mut changes = self.status.subscribe();
-        let mut conversion = pin!(self.convert(Arc::clone(etcd), cancel.clone()));
-        let converted = tokio::select! {
-            converted = &mut conversion => converted,
-            _ = async { changes.wait_for(|it| it.invitation(cluster).is_some()).await.is_ok() } => {
-                cancel.cancel();
-                conversion.await
+        let participant = self.participant.get_or_init(|| Participant::new(Arc::clone(etcd), step));
+        let disk = disk_space(&self.config.data_dir)?;
+        let limit_bytes = source::limit_on(self.config, disk.total_bytes, disk.free_bytes);
+        let cancel = &CancellationToken::new();
+        let conversion = Conversion { member: self, survey, participant, cancel };
+        let election = async {
+            let _cancel_at_the_end = cancel.clone().drop_guard();
+            tokio::select! {
+                outcome = self.elect(participant, limit_bytes) => outcome,
+                never = participant.poll(&self.status, survey) => match never {},
             }
         };
-        let converted = match converted {
-            Ok(converted) => converted,
-            // After the changeover, this member's data does not matter.
-            Err(error) => {
-                let is_known = |it: &Status| {
-                    !cancel.is_cancelled() && it.peers.values().all(|peer| peer.report.is_some())
-                };
-                let status =
-                    changes.wait_for(|it| it.invitation(cluster).is_some() || is_known(it)).await;
-                return status.ok().and_then(|it| it.invitation(cluster)).map(invited).ok_or(error);
-            }
-        };
-        crash_point("takeover.converted");
-        let rank = Rank { last: etcd.wal.last(), member: etcd.wal.member_id };
-        let invitation = self
-            .elect(cluster, Elector { rank, voter_sets: etcd.voter_sets.clone(), step })
-            .await?;
-        Ok(invitation.map_or(Outcome::Won(converted, cluster), invited))
+        // They share a task, so an offer is not withdrawn between its choice and the cancellation.
+        tokio::join!(election, Box::pin(conversion.run())).0
     }
 
-    async fn convert(
-        &self,
-        etcd: Arc<MemberDirectory>,
-        cancel: CancellationToken,
-    ) -> Result<Converted, StartError> {
-        let (config, directory, key) =
-            (self.config.clone(), Arc::clone(&self.directory), self.key.clone());
-        let (started, total) =
-            (Instant::now(), ByteSize(etcd.database.metadata().map_or(0, |it| it.len())));
-        let read = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&read);
-        let mut conversion = pin!(blocking(move || {
-            source::convert(
-                &config,
-                &source::source_of(&etcd),
-                &directory.staging(),
-                &key,
-                &|bytes| {
-                    counter.store(bytes, Relaxed);
-                    !cancel.is_cancelled()
-                },
-            )
-        }));
-        let converted = loop {
-            self.report(format!(
-                "converting etcd's database: {} read from a file of {total}",
-                ByteSize(read.load(Relaxed)).min(total)
-            ));
-            if let Ok(converted) = timeout(PROGRESS_EVERY, &mut conversion).await {
-                break converted.map_err(|error| failed(self.config, error))?;
-            }
-        };
-        let Converted { revision, versions, replayed, .. } = converted;
-        tracing::info!(revision, versions, replayed, elapsed = ?started.elapsed(), "takeover: converted etcd's data");
-        Ok(converted)
-    }
-
-    /// Runs the election. Returns `None` if this member wins.
+    /// Runs the election, until this member is the source or another one serves.
     async fn elect(
         &self,
-        cluster: u64,
-        mut own: Elector,
-    ) -> Result<Option<Invitation>, StartError> {
-        let (mut changes, mut is_proxy, mut was_ready) = (self.status.subscribe(), false, false);
-        while own.step != ElectionStep::Won {
-            self.status.send_modify(|status| status.own = Report::Electing(cluster, own.clone()));
-            let (others, invitation, peers, may_proxy, is_ready) = {
-                let status = changes.borrow_and_update();
-                (
-                    status.electors(cluster),
-                    status.invitation(cluster),
-                    status.describe_peers(),
-                    status.is_proxy(),
-                    status.is_ready(),
-                )
+        participant: &Participant,
+        limit_bytes: u64,
+    ) -> Result<Outcome, StartError> {
+        let (cluster, member) = (participant.etcd.wal.cluster_id, participant.etcd.wal.member_id);
+        let (mut reports, mut states) = (self.status.subscribe(), participant.shared.subscribe());
+        let (mut is_proxy, mut was_ready) = (false, false);
+        loop {
+            let (electors, invitation, peers) = {
+                let status = reports.borrow_and_update();
+                (status.electors(cluster), status.invitation(cluster), status.peers.len())
             };
-            if invitation.is_some() {
-                return Ok(invitation);
+            if let Some(invitation) = invitation {
+                return Ok(Outcome::Invited(invitation, member));
             }
-            let step = election::next_step(&own, &others);
-            if step != own.step {
+            let shared = states.borrow_and_update().clone();
+            let situation = Situation {
+                own: shared.own,
+                is_verified: shared.verdict == Some(Ok(())),
+                limit_bytes,
+                electors,
+                states: shared.peers.values().flatten().cloned().collect(),
+            };
+            if let Some(converted) = shared.converted.filter(|_| situation.is_source()) {
+                return Ok(Outcome::Source(converted, cluster));
+            }
+            // This member's data may turn out not to matter, so all others are asked first.
+            if let Some(Err(error)) = shared.verdict
+                && shared.peers.len() == peers
+                && !situation.is_covered()
+            {
+                return Err(failed(self.config, error));
+            }
+            self.publish(participant, &situation);
+            let step = situation.next_step();
+            if step != situation.own.elector.step {
                 let directory = Arc::clone(&self.directory);
                 blocking(move || directory.advance(step)).await?;
-                own.step = step;
+                participant.set_step(step);
                 continue;
             }
-            if let ElectionStep::Voted(Rank { member, .. }) = step {
-                self.report(format!(
-                    "etcd's files are fenced; waiting until member {member:x} is elected and serves"
-                ));
-            } else if let Some(peers) = peers {
+            if self.may_proxy(&situation) && !std::mem::replace(&mut is_proxy, true) {
+                self.start_proxy();
+            }
+            if situation.counts()
+                && self.report_step(step)
+                && !std::mem::replace(&mut was_ready, true)
+            {
+                // Tools that replace the members one by one wait for one of these two signals.
+                tracing::info!("ready to serve client requests");
+                super::run::notify_systemd();
+            }
+            tokio::select! {
+                _ = reports.changed() => {}
+                _ = states.changed() => {}
+            }
+        }
+    }
+
+    /// Updates this member's report, and the logs that are worth converting.
+    fn publish(&self, participant: &Participant, situation: &Situation) {
+        let report = match situation.counts() {
+            true => Report::Electing(situation.own.cluster, situation.own.elector.clone()),
+            false => Report::Converting,
+        };
+        if self.status.borrow().own != report {
+            crash_point("takeover.converted");
+            self.status.send_modify(|status| status.own = report);
+        }
+        let candidates = situation.candidates();
+        if participant.shared.borrow().candidates != candidates {
+            participant.shared.send_modify(|shared| shared.candidates = candidates);
+        }
+    }
+
+    /// While it converts, a member forwards clients only to a majority. Otherwise the changeover is
+    /// near, and they are better off in the accept queue.
+    fn may_proxy(&self, situation: &Situation) -> bool {
+        let (status, own) = (self.status.borrow(), &situation.own.elector);
+        let running = status.peers.values().filter(|it| it.report == Some(Ok(None))).count();
+        let is_majority = own.voter_sets.iter().all(|set| 2 * running > set.len());
+        status.is_proxy() && situation.candidates().is_empty()
+            || own.step == ElectionStep::Waiting && is_majority
+    }
+
+    /// Reports what a member that counts is waiting for. Returns whether it is ready.
+    fn report_step(&self, step: ElectionStep) -> bool {
+        let (peers, is_ready) = {
+            let status = self.status.borrow();
+            (status.describe_peers(), status.is_ready())
+        };
+        let fenced =
+            |what: &str| self.report(format!("etcd's files are fenced; waiting until {what}"));
+        match (step, peers) {
+            (ElectionStep::Waiting, None) => return false,
+            (ElectionStep::Waiting, Some(peers)) => {
                 let advice = self.status.borrow().advice();
                 self.report(format!("waiting for a majority of the voters{peers}{advice}"));
-                if may_proxy && !std::mem::replace(&mut is_proxy, true) {
-                    self.start_proxy();
-                }
-                if is_ready && !std::mem::replace(&mut was_ready, true) {
-                    // Tools that replace the members one by one wait for one of these two signals.
-                    tracing::info!("ready to serve client requests");
-                    super::run::notify_systemd();
-                }
             }
-            changes.changed().await.expect("this member holds the sender");
+            (ElectionStep::Voted(Rank { member, .. }), _) => {
+                fenced(&format!("member {member:x} is elected and the cluster serves"));
+            }
+            (ElectionStep::HandedOver { member, .. }, _) => {
+                fenced(&format!("member {member:x}, which has converted this log, serves"));
+            }
+            (ElectionStep::Won | ElectionStep::Finished, _) => fenced("this log is converted"),
         }
-        Ok(None)
+        is_ready
     }
 
     async fn finish(self, outcome: Outcome) -> Result<(), StartError> {
-        let is_source = matches!(outcome, Outcome::Won(..));
+        let is_source = matches!(outcome, Outcome::Source(..));
         let (cluster_id, node_id, peers): (_, NodeId, _) = match outcome {
-            Outcome::Won(converted, cluster) => {
+            Outcome::Source(converted, cluster) => {
                 self.report(format!(
                     "the cluster changes over with this member's data, at revision {}",
                     converted.revision
@@ -335,6 +359,7 @@ impl Member<'_> {
                     snapshot, stop all members first; to rejoin, remove and add the member, with an empty directory";
                 let node_id = *awaited.get(&member).ok_or_else(|| failed(self.config, reason))?;
                 self.report("the cluster has changed over; receiving its snapshot".to_owned());
+                self.discard_key()?;
                 (cluster_id, node_id, peers)
             }
         };
@@ -359,6 +384,16 @@ impl Member<'_> {
         if self.key.is_shared() && !credentials.exists() {
             self.key.root_credentials().create(&credentials)?;
             tracing::info!("takeover: created {ROOT_CREDENTIALS_FILE} in the data directory");
+        }
+        Ok(())
+    }
+
+    /// Removes a key that this member generated as the source, before a crash let another take over.
+    fn discard_key(&self) -> Result<(), StorageError> {
+        let path = |name| self.config.data_dir.join(name);
+        if self.key.is_shared() && self.config.shares_key() && path(CLUSTER_KEY_FILE).exists() {
+            durable_file::remove(&path(ROOT_CREDENTIALS_FILE))?;
+            durable_file::remove(&path(CLUSTER_KEY_FILE))?;
         }
         Ok(())
     }

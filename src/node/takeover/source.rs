@@ -6,12 +6,12 @@ use std::path::Path;
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
-use crate::etcd::database::convert::{self, ConvertError, Converted, EtcdData};
+use crate::etcd::database::convert::{self, ConvertError, Converted, Converter, EtcdData};
 use crate::etcd::database::read::{Member, MemberDirectory};
 use crate::node::limits::state_options;
 use crate::storage::budget::{Usage, divide};
 use crate::storage::log::overhead_bytes;
-use crate::storage::{DataDir, Identity};
+use crate::storage::{DataDir, Identity, StorageError};
 use crate::types::{ClusterId, NodeId};
 
 /// The source is the first node, which is the one that may generate the cluster key.
@@ -72,6 +72,28 @@ pub fn convert(
     key: &ClusterKey,
     progress: &dyn Fn(u64) -> bool,
 ) -> Result<Converted, ConvertError> {
+    begin(config, source, into, progress)?.finish_with(source, key)
+}
+
+/// Begins a conversion in a directory that may hold an earlier one.
+pub(super) fn begin_again(
+    config: &NodeConfig,
+    source: &EtcdData<'_>,
+    into: &Path,
+    progress: &dyn Fn(u64) -> bool,
+) -> Result<Converter, ConvertError> {
+    if into.exists() {
+        std::fs::remove_dir_all(into).map_err(|error| StorageError::io("remove", into, error))?;
+    }
+    begin(config, source, into, progress)
+}
+
+fn begin(
+    config: &NodeConfig,
+    source: &EtcdData<'_>,
+    into: &Path,
+    progress: &dyn Fn(u64) -> bool,
+) -> Result<Converter, ConvertError> {
     let identity = Identity {
         cluster_id: ClusterId(0),
         node_id: SOURCE_NODE,
@@ -79,7 +101,7 @@ pub fn convert(
         name: config.name.clone(),
     };
     let (directory, _) = DataDir::create_or_open(into, || identity)?;
-    convert::convert(source, &directory, state_options(config), key, progress)
+    convert::begin(source, directory, state_options(config), progress)
 }
 
 /// Returns the store's size limit on a disk with this total and free space.

@@ -4,14 +4,21 @@
 //! ```text
 //!   request    8 bytes | nonce: 32 | MAC of the nonce: 32
 //!   response   length: u16 BE | the report in postcard | MAC of the nonce and the report: 32
+//!
+//!   query      8 bytes | nonce: 32 | frame of the query
+//!   answer     frame of the answer, or of the reason for a refusal
+//!   frame      length: u32 BE | postcard | MAC of the nonce and the postcard: 32
 //! ```
 //!
 //! Members authenticate each other as they will after the takeover: by the cluster key file if
 //! there is one, and otherwise by a certificate or `ETCD_TRUST_NETWORK`.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -19,9 +26,14 @@ use crate::auth::ClusterKey;
 use crate::entropy;
 use crate::net::{Stream, TlsClient};
 use crate::rpc::transport::open;
-use crate::types::takeover::Report;
+use crate::runtime::blocking;
+use crate::types::takeover::{Answer, Query, Report};
 
 pub const REQUEST: [u8; 8] = *b"\x95CHFTKO\n";
+const QUERY: [u8; 8] = *b"\x95CHFTKQ\n";
+
+const QUERY_FRAME: Frame = Frame { context: "chainfire takeover query v1", bytes_max: 256 };
+const ANSWER_FRAME: Frame = Frame { context: "chainfire takeover answer v1", bytes_max: 64 << 20 };
 
 /// How long a member may take: five round trips of 600 ms, with connecting.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(3_500);
@@ -32,6 +44,16 @@ pub struct ReportExchange {
     /// Zeros without a cluster key file.
     key: [u8; 32],
     needs_certificate: bool,
+    responder: Option<Responder>,
+}
+
+/// Answers a query, or says why not. It may block.
+pub type Responder = Arc<dyn Fn(Query) -> Result<Answer, String> + Send + Sync>;
+
+/// A kind of frame. Each has its own key, so that none can be passed off as another.
+struct Frame {
+    context: &'static str,
+    bytes_max: u32,
 }
 
 impl ReportExchange {
@@ -40,16 +62,32 @@ impl ReportExchange {
             blake3::derive_key("chainfire takeover v1", key.node_secret().expose().as_bytes())
         };
         let key = key.filter(|key| !key.is_shared()).map(derive);
-        Self { key: key.unwrap_or_default(), needs_certificate: key.is_none() && !trusts_network }
+        Self {
+            key: key.unwrap_or_default(),
+            needs_certificate: key.is_none() && !trusts_network,
+            responder: None,
+        }
+    }
+
+    /// Makes [`serve`](Self::serve) answer queries too.
+    pub fn with_responder(self, responder: Responder) -> Self {
+        Self { responder: Some(responder), ..self }
     }
 
     /// Responds to a request whose first byte has been read.
     pub async fn serve(&self, stream: &mut Stream, report: &Report) -> io::Result<()> {
-        let mut request = [REQUEST[0]; 72];
+        let (mut request, mut mac) = ([REQUEST[0]; 40], [0; 32]);
         stream.read_exact(&mut request[1..]).await?;
-        let (nonce, mac) = request[REQUEST.len()..].split_at(32);
+        let (kind, nonce) = request.split_at(REQUEST.len());
         let is_trusted = !self.needs_certificate || stream.peer_certificate().is_some();
-        if !(is_trusted && request.starts_with(&REQUEST) && self.mac(nonce, &[]) == *mac) {
+        if let Some(responder) = self.responder.clone().filter(|_| is_trusted && kind == QUERY) {
+            let query = self.receive(stream, &QUERY_FRAME, nonce).await?;
+            let answer = blocking(move || responder(query)).await;
+            stream.write_all(&self.seal(&ANSWER_FRAME, nonce, &answer)?).await?;
+            return stream.flush().await;
+        }
+        stream.read_exact(&mut mac).await?;
+        if !(is_trusted && kind == REQUEST && self.mac(nonce, &[]) == mac) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         let body = postcard::to_stdvec(report).map_err(io::Error::other)?;
@@ -74,6 +112,58 @@ impl ReportExchange {
                 .map_err(|_| format!("{address} is stopping, or does not trust this member"))
         };
         timeout(QUERY_TIMEOUT, query).await.map_err(|_| format!("{address} does not respond"))?
+    }
+
+    /// Sends a query to a member that has reported that it no longer runs etcd.
+    pub async fn query(
+        &self,
+        address: &str,
+        is_plain: bool,
+        tls: Option<&TlsClient>,
+        query: Query,
+    ) -> Result<Answer, String> {
+        let (tls, nonce) =
+            (tls.filter(|_| self.needs_certificate || !is_plain), entropy::draw::<[u8; 32]>());
+        let asked = async {
+            let mut stream =
+                open(address, tls, None, QUERY_TIMEOUT).await.map_err(io::Error::other)?;
+            let frame = self.seal(&QUERY_FRAME, &nonce, &query)?;
+            stream.write_all(&[&QUERY[..], &nonce, &frame].concat()).await?;
+            stream.flush().await?;
+            self.receive::<Result<Answer, String>>(&mut stream, &ANSWER_FRAME, &nonce).await
+        };
+        let answer = timeout(QUERY_TIMEOUT, asked).await;
+        answer.map_err(|_| format!("{address} does not respond"))?.map_err(|it| it.to_string())?
+    }
+
+    fn seal(&self, frame: &Frame, nonce: &[u8], message: &impl Serialize) -> io::Result<Vec<u8>> {
+        let body = postcard::to_stdvec(message).map_err(io::Error::other)?;
+        let length = u32::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
+        Ok([&length[..], &body, self.frame_mac(frame, nonce, &body).as_bytes()].concat())
+    }
+
+    async fn receive<T: DeserializeOwned>(
+        &self,
+        stream: &mut Stream,
+        frame: &Frame,
+        nonce: &[u8],
+    ) -> io::Result<T> {
+        let length = stream.read_u32().await?;
+        if length > frame.bytes_max {
+            return Err(io::Error::other(format!("a message of {length} bytes is too long")));
+        }
+        let (mut body, mut mac) = (vec![0; length as usize], [0; 32]);
+        stream.read_exact(&mut body).await?;
+        stream.read_exact(&mut mac).await?;
+        if self.frame_mac(frame, nonce, &body) != mac {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        postcard::from_bytes(&body).map_err(io::Error::other)
+    }
+
+    fn frame_mac(&self, frame: &Frame, nonce: &[u8], body: &[u8]) -> blake3::Hash {
+        let key = blake3::derive_key(frame.context, &self.key);
+        blake3::Hasher::new_keyed(&key).update(nonce).update(body).finalize()
     }
 
     async fn exchange(&self, stream: &mut Stream) -> io::Result<Option<Report>> {

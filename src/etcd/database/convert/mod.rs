@@ -1,12 +1,16 @@
 //! Converts etcd's database and the unapplied part of its WAL into a Chainfire state. Everything
 //! here blocks.
 //!
+//! A conversion begins with what a member knows to be committed. It ends with the rest of that
+//! member's log, or of another member's (`tail`).
+//!
 //! # Invariants
-//! - The result is the state that etcd has after it has applied its whole log.
+//! - The result is the state that etcd has after it has applied that whole log.
 //! - Nothing is omitted or guessed. Data that exceeds a limit or is not understood is an error.
 
 mod permission;
 mod replay;
+mod tail;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -18,6 +22,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use tokio::runtime::Handle;
 
+pub use self::tail::{checkpoint_of, page_of};
 use super::fit;
 use super::read::{Accounts, Backend, Member, ReadError, Wal, auth, visit_changes};
 use crate::actors::Keyring;
@@ -30,6 +35,7 @@ use crate::types::command_format::COMMAND_FORMAT_VERSION;
 use crate::types::etcd_records::{MemberUrls, address_of};
 use crate::types::import::KeyChange;
 use crate::types::limits::LEASE_TTL_SECONDS_MIN;
+use crate::types::takeover::{EtcdMember, LogEnd};
 use crate::types::{
     Lease, LeaseId, LogId, MembershipConfig, NodeId, PeerAddress, Principal, Revision,
     StoreRegistry, VersionMeta,
@@ -78,26 +84,46 @@ pub enum ConvertError {
     Entry { index: u64, reason: String },
     #[error("the conversion was cancelled")]
     Cancelled,
+    #[error("the replayed log differs from that member's database at entry {index}")]
+    Differs { index: u64 },
 }
 
-struct Converter {
+/// A conversion that has begun.
+pub struct Converter {
     state: StateStore,
     /// etcd's metadata, which is updated as the WAL is replayed.
     backend: Backend,
     /// The last entry of the state. It continues etcd's term and index, which clients see.
     log_id: LogId,
     unfit: Vec<String>,
+    versions: u64,
+    replayed: u64,
+    _directory: DataDir,
 }
 
-/// Writes the state into an empty directory. `progress` receives the number of bytes read, and
-/// returns whether to continue.
-pub fn convert(
+impl EtcdData<'_> {
+    pub fn end(&self) -> LogEnd {
+        let last = self.wal.last();
+        let members = self.members.iter().map(|it| EtcdMember {
+            id: it.id,
+            name: it.name.clone(),
+            peer_urls: it.peer_urls().to_vec(),
+            client_urls: it.client_urls.clone(),
+            is_learner: it.is_learner,
+        });
+        let position = LogId { term: self.wal.term.max(last.term), ..last };
+        LogEnd { position, members: members.collect() }
+    }
+}
+
+/// Writes the database and the committed entries into an empty directory. `progress` receives the
+/// number of bytes read, and returns whether to continue.
+pub fn begin(
     source: &EtcdData<'_>,
-    into: &DataDir,
+    into: DataDir,
     options: StateOptions,
-    key: &ClusterKey,
     progress: &dyn Fn(u64) -> bool,
-) -> Result<Converted, ConvertError> {
+) -> Result<Converter, ConvertError> {
     // Each flush rewrites much of the index, so a large database uses larger flushes.
     let database_bytes = source.database.metadata().map_err(ReadError::from)?.len();
     let flush_bytes = (database_bytes / 8).clamp(8 << 20, 64 << 20) as usize;
@@ -108,31 +134,74 @@ pub fn convert(
         ..options
     };
     let (fatal, _failure) = FatalSink::channel();
-    let last = source.wal.last();
+    let end = source.end();
     let mut converter = Converter {
-        state: StateStore::open(into, options, fatal, Arc::new(NoHooks))?,
+        state: StateStore::open(&into, options, fatal, Arc::new(NoHooks))?,
         backend: source.backend.clone(),
-        log_id: LogId { term: source.wal.term.max(last.term), ..last },
+        log_id: end.position,
         unfit: Vec::new(),
+        versions: 0,
+        replayed: 0,
+        _directory: into,
     };
-    let versions = converter.load(source.database, progress).map_err(|error| match error {
-        ConvertError::Read(error) => ReadError::at(source.path)(error).into(),
-        other => other,
-    })?;
-    let replayed = if converter.unfit.is_empty() { converter.replay(source.wal)? } else { 0 };
-    converter.add_accounts(key)?;
-    let peers = converter.add_members(&source.members)?;
-    Handle::current().block_on(converter.state.flush())?;
-    converter.check_space()?;
-    if !converter.unfit.is_empty() {
-        return Err(ConvertError::Unfit(converter.unfit));
+    converter.versions =
+        converter.load(source.database, progress).map_err(|error| match error {
+            ConvertError::Read(error) => ReadError::at(source.path)(error).into(),
+            other => other,
+        })?;
+    if converter.unfit.is_empty() {
+        converter.replay_wal(source.wal, source.wal.committed_index())?;
     }
-    let (revision, state_bytes) =
-        (converter.state.applied().borrow().revision, converter.state.space(0).stored_bytes);
-    Ok(Converted { revision, versions, replayed, state_bytes, peers })
+    // Accounts and members are written last, but their problems must be known while etcd serves.
+    converter.list(fit::accounts(&Accounts::of(&converter.backend.auth), RequestRules::DEFAULT));
+    converter.list(end.members.iter().filter_map(|member| peer_address(member).err()));
+    converter.flush_and_check().map(|()| converter)
 }
 
 impl Converter {
+    /// Returns the index of the last entry of etcd's log that is applied.
+    pub fn etcd_index(&self) -> u64 {
+        self.backend.applied_index
+    }
+
+    /// Finishes with the rest of the log with which the conversion began.
+    pub fn finish_with(
+        mut self,
+        source: &EtcdData<'_>,
+        key: &ClusterKey,
+    ) -> Result<Converted, ConvertError> {
+        self.replay_wal(source.wal, source.wal.last().index)?;
+        self.finish(&source.end(), key)
+    }
+
+    /// Completes and closes the state, once a log is applied to its end.
+    pub fn finish(mut self, end: &LogEnd, key: &ClusterKey) -> Result<Converted, ConvertError> {
+        self.log_id.term = self.log_id.term.max(end.position.term);
+        self.log_id.index = self.log_id.index.max(end.position.index);
+        self.add_accounts(key)?;
+        let peers = self.add_members(&end.members)?;
+        self.flush_and_check()?;
+        let (revision, state_bytes) =
+            (self.state.applied().borrow().revision, self.state.space(0).stored_bytes);
+        Ok(Converted {
+            revision,
+            versions: self.versions,
+            replayed: self.replayed,
+            state_bytes,
+            peers,
+        })
+    }
+
+    fn replay_wal(&mut self, wal: &Wal, through: u64) -> Result<(), ConvertError> {
+        self.replay(replay::requests(wal, self.etcd_index(), through)?, through)
+    }
+
+    fn flush_and_check(&mut self) -> Result<(), ConvertError> {
+        Handle::current().block_on(self.state.flush())?;
+        self.check_space()?;
+        self.unfit.is_empty().then_some(()).ok_or_else(|| ConvertError::Unfit(self.unfit.clone()))
+    }
+
     fn apply(
         &mut self,
         changes: Vec<Change>,
@@ -266,7 +335,7 @@ impl Converter {
     /// Adds the members, and returns their peer addresses.
     fn add_members(
         &mut self,
-        members: &[Member],
+        members: &[EtcdMember],
     ) -> Result<BTreeMap<NodeId, String>, ConvertError> {
         let mut registry = StoreRegistry::default();
         (registry.last_node_id, registry.format_in_use) =
@@ -276,13 +345,7 @@ impl Converter {
         let (mut membership, mut changes) =
             (MembershipConfig { voter_sets: vec![[].into()], nodes: [].into() }, Vec::new());
         for (node_id, member) in (1..).zip(members) {
-            let Some(peer_addr) = member.peer_urls().first().and_then(|url| address_of(url)) else {
-                self.list([format!(
-                    "member {:x}: its peer URL is not SCHEME://HOST:PORT",
-                    member.id
-                )]);
-                continue;
-            };
+            let peer_addr = peer_address(member).map_err(|it| ConvertError::Unfit(vec![it]))?;
             let name = if member.name.is_empty() {
                 format!("{:x}", member.id)
             } else {
@@ -290,7 +353,7 @@ impl Converter {
             };
             let address = PeerAddress { name, peer_addr: peer_addr.clone() };
             let urls = MemberUrls {
-                peers: member.peer_urls().to_vec(),
+                peers: member.peer_urls.clone(),
                 clients: member.client_urls.clone(),
                 is_plain: false,
             };
@@ -306,9 +369,18 @@ impl Converter {
     }
 }
 
+fn peer_address(member: &EtcdMember) -> Result<String, String> {
+    let address = member.peer_urls.first().and_then(|url| address_of(url));
+    address.ok_or_else(|| format!("member {:x}: its peer URL is not SCHEME://HOST:PORT", member.id))
+}
+
+fn lease_ttl_ms(ttl_seconds: i64) -> u64 {
+    ttl_seconds.max(LEASE_TTL_SECONDS_MIN).unsigned_abs().saturating_mul(1_000)
+}
+
 /// Grants a lease with its full TTL, as after an election in etcd.
 fn grant(id: LeaseId, ttl_seconds: i64) -> Change {
-    let ttl_ms = ttl_seconds.max(LEASE_TTL_SECONDS_MIN).unsigned_abs().saturating_mul(1_000);
+    let ttl_ms = lease_ttl_ms(ttl_seconds);
     Change::SetLease {
         id,
         lease: Lease { owner: Principal(ROOT.to_owned()), ttl_ms, deadline_ms: ttl_ms },

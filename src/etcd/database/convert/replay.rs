@@ -14,6 +14,7 @@ use crate::machine::{self, Applied, ApplyLimits};
 use crate::storage::{StorageError, View};
 use crate::types::access::ROOT;
 use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::takeover::LoggedRequest;
 use crate::types::{
     Command, CompactRequest, DeleteRangeRequest, GrantLeaseRequest, KeyRange, Operation,
     OperationError, Principal, RangeRequest, TxnOperation, TxnRequest,
@@ -29,25 +30,41 @@ const REVOKE_LEASE: u64 = 9;
 const ALARM: u64 = 10;
 const HEADER: u64 = 100;
 
+const UNKNOWN: &str = "it is malformed or of an unknown type";
+
+/// Returns the requests among the entries after the index `after`, up to `through`.
+pub(super) fn requests(
+    wal: &Wal,
+    after: u64,
+    through: u64,
+) -> Result<impl Iterator<Item = Result<LoggedRequest, ConvertError>>, ConvertError> {
+    let entries = wal.after(after)?.iter().take_while(move |entry| entry.id.index <= through);
+    Ok(entries.filter_map(move |entry| {
+        let index = entry.id.index;
+        match entry.kind {
+            Kind::Request(kind) => {
+                let data = wal.data(entry).map_err(ConvertError::from);
+                Some(data.map(|data| LoggedRequest { index, kind, data: data.into() }))
+            }
+            Kind::Unknown => Some(Err(ConvertError::Entry { index, reason: UNKNOWN.to_owned() })),
+            Kind::WithoutEffect | Kind::ConfChange | Kind::Attributes | Kind::V2Write => None,
+        }
+    }))
+}
+
 impl Converter {
-    /// Returns the number of requests.
-    pub(super) fn replay(&mut self, wal: &Wal) -> Result<u64, ConvertError> {
-        let (mut requests, mut tables) = (0, Accounts::of(&self.backend.auth).tables());
-        for entry in wal.after(self.backend.applied_index)? {
-            let failed = |reason: &str| ConvertError::Entry {
-                index: entry.id.index,
-                reason: reason.to_owned(),
-            };
-            let unknown = || failed("it is malformed or of an unknown type");
-            let kind = match entry.kind {
-                Kind::Request(kind) => kind,
-                Kind::Unknown => return Err(unknown()),
-                Kind::WithoutEffect | Kind::ConfChange | Kind::Attributes | Kind::V2Write => {
-                    continue;
-                }
-            };
-            requests += 1;
-            let data = wal.data(entry)?;
+    /// Applies the requests of the next entries, which end at the index `through`.
+    pub(super) fn replay(
+        &mut self,
+        requests: impl Iterator<Item = Result<LoggedRequest, ConvertError>>,
+        through: u64,
+    ) -> Result<(), ConvertError> {
+        let mut tables = Accounts::of(&self.backend.auth).tables();
+        for request in requests {
+            let LoggedRequest { index, kind, data } = request?;
+            let failed = |reason: &str| ConvertError::Entry { index, reason: reason.to_owned() };
+            let unknown = || failed(UNKNOWN);
+            self.replayed += 1;
             let message = fields(&data).ok_or_else(unknown)?;
             let header = fields(field(&message, HEADER).1).ok_or_else(unknown)?;
             let (request, caller) = (field(&message, kind).1, field(&header, 2).1);
@@ -75,7 +92,8 @@ impl Converter {
                 }
             }
         }
-        Ok(requests)
+        self.backend.applied_index = self.backend.applied_index.max(through);
+        Ok(())
     }
 
     fn change_alarm(&mut self, request: wire::AlarmRequest) {

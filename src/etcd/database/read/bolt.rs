@@ -16,6 +16,8 @@
 //! - No file can make the reader loop forever, or allocate more than the size of a page in that
 //!   file.
 
+mod last_key;
+
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 

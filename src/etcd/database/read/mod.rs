@@ -15,6 +15,7 @@ pub(super) mod fields;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod membership;
+mod position;
 pub(super) mod wal;
 
 use std::io;

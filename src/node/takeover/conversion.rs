@@ -1,0 +1,228 @@
+//! Converts the log that is likely to win, beside the election.
+//!
+//! ```text
+//!   own database and committed entries --> wait for a majority --> the rest of the best log --> offer
+//! ```
+//!
+//! The first step takes as long as the data is large, and the first member does it while etcd still
+//! serves. It stops at the commit index, because a later leader may overwrite the other entries.
+//!
+//! # On failure
+//! If another member's log cannot be used, this member finishes with its own. That member converts
+//! its own database anyway, so the changeover only takes longer.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::Member;
+use super::participant::{Participant, Shared, ask};
+use super::source::{self, source_of};
+use super::survey::Survey;
+use crate::entropy;
+use crate::etcd::database::convert::{ConvertError, Converted, Converter};
+use crate::failpoint::crash_point;
+use crate::runtime::blocking;
+use crate::types::takeover::{Answer, Checkpoint, LogEnd, Offer, Query, Rank, Report};
+
+/// How often a conversion reports its progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+
+/// How often a query for another member's log is sent.
+const QUERY_ATTEMPTS: usize = 3;
+
+const UNEXPECTED: &str = "its answer does not match the query";
+
+pub(super) struct Conversion<'a> {
+    pub(super) member: &'a Member<'a>,
+    pub(super) survey: &'a Survey<'a>,
+    pub(super) participant: &'a Arc<Participant>,
+    pub(super) cancel: &'a CancellationToken,
+}
+
+/// Another member's log, which continues this member's committed entries.
+struct RemoteLog {
+    rank: Rank,
+    address: String,
+    checkpoint: Checkpoint,
+    end: LogEnd,
+}
+
+impl Conversion<'_> {
+    /// Runs until it is cancelled, or this member's own data cannot be converted. Nothing uses the
+    /// staging directory afterwards, and an offer that stood at the cancellation is still in it.
+    pub(super) async fn run(&self) {
+        let mut unusable = None;
+        let error = loop {
+            if let Err(error) = self.attempt(&mut unusable).await {
+                break error;
+            }
+        };
+        self.participant.shared.send_modify(|it| it.verdict = Some(Err(error.to_string())));
+    }
+
+    /// Converts one log. Returns `Ok` if the result is of no use, so that another attempt is needed.
+    async fn attempt(&self, unusable: &mut Option<Rank>) -> Result<(), ConvertError> {
+        let (shared, own) = (&self.participant.shared, self.participant.rank());
+        let converter = self.begin().await?;
+        shared.send_modify(|it| it.verdict = Some(Ok(())));
+        self.wait_for(|it| !it.candidates.is_empty()).await?;
+        let best = shared.borrow().candidates.iter().copied().max().unwrap_or(own);
+        let started = Instant::now();
+        let decline = |reason: String| {
+            if !self.cancel.is_cancelled() {
+                tracing::info!(
+                    "takeover: cannot use the log of member {:x}: {reason}",
+                    best.member
+                );
+            }
+        };
+        let remote = match best == own || *unusable == Some(best) {
+            true => None,
+            false => self.open(best, converter.etcd_index()).await.map_err(decline).ok(),
+        };
+        let (log, converted) = if let Some(remote) = remote {
+            let Ok(converted) = self.follow(converter, remote).await.map_err(decline) else {
+                *unusable = Some(best);
+                return Ok(());
+            };
+            (best, converted)
+        } else {
+            let (local, key) = (Arc::clone(self.participant), self.member.key.clone());
+            (own, blocking(move || converter.finish_with(&source_of(&local.etcd), &key)).await?)
+        };
+        let Converted { revision, versions, replayed, state_bytes, .. } = converted;
+        let elapsed = started.elapsed();
+        tracing::info!(
+            revision,
+            versions,
+            replayed,
+            ?elapsed,
+            "takeover: converted the log of member {:x}",
+            log.member
+        );
+        let offer = Offer { log, id: entropy::draw(), state_bytes };
+        shared.send_modify(|it| (it.own.offer, it.converted) = (Some(offer), Some(converted)));
+        self.wait_for(|it| {
+            log != own && !it.candidates.is_empty() && !it.candidates.contains(&log)
+        })
+        .await?;
+        shared.send_modify(|it| (it.own.offer, it.converted) = (None, None));
+        Ok(())
+    }
+
+    async fn wait_for(&self, condition: impl Fn(&Shared) -> bool) -> Result<(), ConvertError> {
+        let mut changes = self.participant.shared.subscribe();
+        tokio::select! {
+            biased;
+            () = self.cancel.cancelled() => Err(ConvertError::Cancelled),
+            _ = changes.wait_for(condition) => Ok(()),
+        }
+    }
+
+    /// Converts this member's database and committed entries.
+    async fn begin(&self) -> Result<Box<Converter>, ConvertError> {
+        if self.cancel.is_cancelled() {
+            return Err(ConvertError::Cancelled);
+        }
+        let (member, local, cancel) =
+            (self.member, Arc::clone(self.participant), self.cancel.clone());
+        let (config, directory) = (member.config.clone(), Arc::clone(&member.directory));
+        let total = ByteSize(local.etcd.database.metadata().map_or(0, |it| it.len()));
+        let (started, read) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+        let counter = Arc::clone(&read);
+        let mut conversion = pin!(blocking(move || {
+            crash_point("takeover.converting");
+            source::begin_again(&config, &source_of(&local.etcd), &directory.staging(), &|bytes| {
+                counter.store(bytes, Relaxed);
+                !cancel.is_cancelled()
+            })
+            .map(Box::new)
+        }));
+        let converter = loop {
+            if member.status.borrow().own == Report::Converting {
+                member.report(format!(
+                    "converting etcd's database: {} read from a file of {total}",
+                    ByteSize(read.load(Relaxed)).min(total)
+                ));
+            }
+            if let Ok(converter) = timeout(PROGRESS_EVERY, &mut conversion).await {
+                break converter?;
+            }
+        };
+        let (index, elapsed) = (converter.etcd_index(), started.elapsed());
+        tracing::info!(index, ?elapsed, "takeover: converted etcd's data");
+        Ok(converter)
+    }
+
+    /// Asks the member with this log whether it has the entries after `index`.
+    async fn open(&self, rank: Rank, index: u64) -> Result<RemoteLog, String> {
+        let wal = &self.participant.etcd.wal;
+        let address = self.participant.shared.borrow().peers.iter().find_map(|(address, state)| {
+            state.as_ref().filter(|it| it.elector.rank == rank).map(|_| address.clone())
+        });
+        let address = address.ok_or("it does not answer queries")?;
+        let from = wal.anchor(index).ok_or("this member's WAL lacks its last committed entry")?;
+        let Answer::Log(checkpoint, mut end) =
+            self.ask(&address, Query::Log { log: rank, from }).await?
+        else {
+            return Err(UNEXPECTED.to_owned());
+        };
+        // The source is the first node, and must be able to lead.
+        let own = end.members.iter().position(|it| it.id == wal.member_id && !it.is_learner);
+        end.members.swap(0, own.ok_or("this member is not a voter in it")?);
+        Ok(RemoteLog { rank, address, checkpoint, end })
+    }
+
+    /// Fetches and applies the rest of a log.
+    async fn follow(
+        &self,
+        mut converter: Box<Converter>,
+        log: RemoteLog,
+    ) -> Result<Converted, String> {
+        let RemoteLog { rank, address, checkpoint, end } = log;
+        loop {
+            let after = converter.etcd_index();
+            let page = match self.ask(&address, Query::Requests { log: rank, after }).await? {
+                Answer::Requests(page) if page.through > after || after == rank.last.index => page,
+                _ => return Err(UNEXPECTED.to_owned()),
+            };
+            let extended = blocking(move || {
+                crash_point("takeover.fetched");
+                converter.extend(page, &checkpoint).map(|()| converter)
+            });
+            converter = extended.await.map_err(reason_of)?;
+            if converter.etcd_index() == rank.last.index {
+                let key = self.member.key.clone();
+                return blocking(move || converter.finish(&end, &key)).await.map_err(reason_of);
+            }
+        }
+    }
+
+    async fn ask(&self, address: &str, query: Query) -> Result<Answer, String> {
+        let mut attempt = 1;
+        loop {
+            let asked = Box::pin(ask(&self.member.status, self.survey, address, query));
+            match self.cancel.run_until_cancelled(asked).await {
+                Some(Err(_)) if attempt < QUERY_ATTEMPTS => attempt += 1,
+                Some(answer) => return answer,
+                None => return Err(ConvertError::Cancelled.to_string()),
+            }
+        }
+    }
+}
+
+/// Describes why another member's log cannot be converted here. The operator need not act on it.
+fn reason_of(error: ConvertError) -> String {
+    match error {
+        ConvertError::Entry { index, reason } => {
+            format!("entry {index} cannot be applied: {reason}")
+        }
+        error => error.to_string(),
+    }
+}

@@ -1,0 +1,167 @@
+//! Decides when a member may vote, and whose converted state the new cluster starts with. Pure.
+//!
+//! The election chooses a *log*. Any member may convert that log, and then *offers* the result. The
+//! winner starts with its own offer if it has one, and otherwise hands over to a voter that has.
+//!
+//! # Invariants
+//! - A member fences etcd's files only for a log that somebody has converted to its end.
+//! - At most one member starts with its state. The winner records the offer that it has chosen. It
+//!   chooses again only if that voter is still in the election without the offer, for example after
+//!   a restart. An offer's ID is never reused, so that voter can no longer act on the choice.
+
+use super::election;
+use crate::types::takeover::{ElectionStep, Elector, MemberState, Rank};
+
+/// What a member knows.
+pub(super) struct Situation {
+    pub(super) own: MemberState,
+    /// Whether it has converted its own database.
+    pub(super) is_verified: bool,
+    /// The size limit of its store.
+    pub(super) limit_bytes: u64,
+    /// The other members that count towards the majority.
+    pub(super) electors: Vec<Elector>,
+    /// The other members, whether they count or not, except those of release 0.4. After a handover,
+    /// only states that were requested since.
+    pub(super) states: Vec<MemberState>,
+}
+
+impl Situation {
+    /// Returns whether this member counts towards the majority.
+    pub(super) fn counts(&self) -> bool {
+        self.is_verified || self.own.elector.step != ElectionStep::Waiting || self.is_covered()
+    }
+
+    /// Returns whether another member's conversion makes that of this member unnecessary.
+    pub(super) fn is_covered(&self) -> bool {
+        let mut offers = self.states.iter().filter_map(|it| it.offer);
+        matches!(self.own.elector.step, ElectionStep::HandedOver { .. })
+            || offers.any(|it| it.log >= self.own.elector.rank && it.state_bytes < self.limit_bytes)
+    }
+
+    /// Returns the logs that may win with this member's vote. There is none without a majority.
+    pub(super) fn candidates(&self) -> Vec<Rank> {
+        let own = &self.own.elector;
+        match own.step {
+            ElectionStep::Waiting => {
+                let others = self.states.iter().map(|it| &it.elector).chain(&self.electors);
+                election::candidates(own, &Vec::from_iter(others.cloned()))
+            }
+            ElectionStep::Voted(rank) => vec![rank],
+            _ => vec![own.rank],
+        }
+    }
+
+    /// Returns whether the new cluster starts with this member's offer.
+    pub(super) fn is_source(&self) -> bool {
+        let (own, Some(offer)) = (&self.own.elector, self.own.offer) else { return false };
+        let chosen = ElectionStep::HandedOver { member: own.rank.member, offer: offer.id };
+        own.step == ElectionStep::Won && offer.log == own.rank
+            || self.states.iter().any(|it| it.elector.step == chosen)
+    }
+
+    /// Returns the next step of a member that is not the [source](Self::is_source).
+    pub(super) fn next_step(&self) -> ElectionStep {
+        let own = &self.own.elector;
+        let voters =
+            self.states.iter().filter(|it| it.elector.step == ElectionStep::Voted(own.rank));
+        let mut offers = voters.map(|it| (it.elector.rank.member, it.offer));
+        let next = match (own.step, election::next_step(own, &self.electors)) {
+            (ElectionStep::Won, _) => offers.find_map(|(member, offer)| {
+                let offer = offer.filter(|it| it.log == own.rank)?.id;
+                Some(ElectionStep::HandedOver { member, offer })
+            }),
+            (ElectionStep::HandedOver { member, offer }, _) => offers
+                .any(|(voter, held)| voter == member && held.is_none_or(|it| it.id != offer))
+                .then_some(ElectionStep::Won),
+            (ElectionStep::Waiting, next @ ElectionStep::Voted(log)) => {
+                (self.counts() && self.is_converted(log)).then_some(next)
+            }
+            (_, next) => Some(next),
+        };
+        next.unwrap_or(own.step)
+    }
+
+    fn is_converted(&self, log: Rank) -> bool {
+        let all = || self.states.iter().chain([&self.own]);
+        // Release 0.4 has no state to report, and counts only once it has converted its whole log.
+        all().filter_map(|it| it.offer).any(|it| it.log == log)
+            || self.own.offer.is_some() && all().all(|it| it.elector.rank != log)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+    use crate::types::LogId;
+    use crate::types::takeover::Offer;
+
+    fn member(member: u64, voters: u64) -> Situation {
+        let rank = Rank { last: LogId { term: 2, index: member }, member };
+        let elector =
+            Elector { rank, voter_sets: vec![(0..voters).collect()], step: ElectionStep::Waiting };
+        Situation {
+            own: MemberState { cluster: 1, elector, offer: None },
+            is_verified: false,
+            limit_bytes: 100,
+            electors: Vec::new(),
+            states: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_member_votes_only_for_a_converted_log_that_fits_its_disk() {
+        let (mut first, mut second) = (member(0, 3).own, member(1, 3));
+        let log = second.own.elector.rank;
+        for (bytes, votes) in [(None, false), (Some(100), false), (Some(99), true)] {
+            first.offer = bytes.map(|state_bytes| Offer { log, id: 7, state_bytes });
+            (second.electors, second.states) = (vec![first.elector.clone()], vec![first.clone()]);
+            assert_eq!(second.next_step() == ElectionStep::Voted(log), votes, "{bytes:?}");
+        }
+    }
+
+    /// Members poll, convert, restart and decide in random order. The source stops responding, and
+    /// the others never learn of it.
+    #[test]
+    fn restarts_and_outdated_states_end_with_one_source() {
+        let mut handovers = 0;
+        for seed in 0..200 {
+            let (random, voters) = (&mut StdRng::seed_from_u64(seed), 2 + seed % 4);
+            let mut members = Vec::from_iter((0..voters).map(|id| member(id, voters)));
+            let (mut source, mut turn) = (None, 0);
+            while turn < 1_000 || source.is_none() {
+                turn += 1;
+                assert!(turn < 100_000, "seed {seed}");
+                let [at, other] = [(); 2].map(|()| random.random_range(0..members.len()));
+                let (state, counts) = (members[other].own.clone(), members[other].counts());
+                let it = &mut members[at];
+                match random.random_range(0..20) {
+                    _ if source == Some(at) => {}
+                    0 => (it.own.offer, it.is_verified) = (None, false),
+                    1 => {
+                        let log = it.candidates().into_iter().max();
+                        it.own.offer = log.map(|log| Offer { log, id: turn, state_bytes: 1 });
+                        it.is_verified = true;
+                    }
+                    2..12 if other != at => {
+                        it.states.retain(|known| known.elector.rank != state.elector.rank);
+                        it.electors.retain(|known| known.rank != state.elector.rank);
+                        if source != Some(other) {
+                            it.electors.extend(counts.then(|| state.elector.clone()));
+                            it.states.push(state);
+                        }
+                    }
+                    _ if it.is_source() => {
+                        assert_eq!(source.replace(at), None, "seed {seed}");
+                        handovers += u64::from(it.own.elector.step != ElectionStep::Won);
+                    }
+                    _ => it.own.elector.step = it.next_step(),
+                }
+            }
+        }
+        assert!(handovers > 0);
+    }
+}

@@ -1,0 +1,134 @@
+//! The state that the election and the conversion share, and its exchange with the other members.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::source::source_of;
+use super::status::Status;
+use super::survey::Survey;
+use crate::etcd::database::convert::{Converted, checkpoint_of, page_of};
+use crate::etcd::database::read::MemberDirectory;
+use crate::types::takeover::{Answer, ElectionStep, Elector, MemberState, Query, Rank, Report};
+
+/// The polling interval while the changeover may be near, and the interval at other times.
+const PAUSE: Duration = Duration::from_millis(40);
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
+/// A member that has opened etcd's files.
+pub(super) struct Participant {
+    pub(super) etcd: Arc<MemberDirectory>,
+    pub(super) shared: watch::Sender<Shared>,
+}
+
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) own: MemberState,
+    /// The summary of the state that this member offers.
+    pub(super) converted: Option<Converted>,
+    /// Whether this member's own data can be converted, once that is known.
+    pub(super) verdict: Option<Result<(), String>>,
+    /// The logs that may win.
+    pub(super) candidates: Vec<Rank>,
+    /// The state of each member that was polled, if it has one, by peer address.
+    pub(super) peers: BTreeMap<String, Option<MemberState>>,
+}
+
+impl Participant {
+    pub(super) fn new(etcd: Arc<MemberDirectory>, step: ElectionStep) -> Arc<Self> {
+        let rank = Rank { last: etcd.wal.last(), member: etcd.wal.member_id };
+        let elector = Elector { rank, voter_sets: etcd.voter_sets.clone(), step };
+        let shared = watch::Sender::new(Shared {
+            own: MemberState { cluster: etcd.wal.cluster_id, elector, offer: None },
+            converted: None,
+            verdict: None,
+            candidates: Vec::new(),
+            peers: BTreeMap::new(),
+        });
+        Arc::new(Self { etcd, shared })
+    }
+
+    pub(super) fn rank(&self) -> Rank {
+        self.shared.borrow().own.elector.rank
+    }
+
+    /// Publishes a step that is on disk.
+    pub(super) fn set_step(&self, step: ElectionStep) {
+        self.shared.send_modify(|shared| {
+            shared.own.elector.step = step;
+            // Only a state that is requested from now on can show that the offer is gone.
+            if let ElectionStep::HandedOver { .. } = step {
+                shared.peers.clear();
+            }
+        });
+    }
+
+    /// Answers another member. Blocks.
+    pub(super) fn answer(&self, query: Query) -> Result<Answer, String> {
+        let etcd = &self.etcd;
+        let answer = match query {
+            Query::State => Ok(Answer::State(self.shared.borrow().own.clone())),
+            Query::Log { log, .. } | Query::Requests { log, .. } if log != self.rank() => {
+                return Err("it has run etcd again".to_owned());
+            }
+            Query::Log { from, .. } if etcd.wal.anchor(from.id.index) != Some(from) => {
+                return Err(format!("its WAL does not continue from entry {}", from.id.index));
+            }
+            Query::Log { .. } => {
+                checkpoint_of(etcd).map(|checkpoint| Answer::Log(checkpoint, source_of(etcd).end()))
+            }
+            Query::Requests { after, .. } => page_of(etcd, after).map(Answer::Requests),
+        };
+        answer.map_err(|error| error.to_string())
+    }
+
+    /// Keeps the states of the replaced members up to date.
+    pub(super) async fn poll(
+        &self,
+        status: &watch::Sender<Status>,
+        survey: &Survey<'_>,
+    ) -> Infallible {
+        let addresses = Vec::from_iter(status.borrow().peers.keys().cloned());
+        let polls = addresses.into_iter().map(|address| async move {
+            loop {
+                let report = status.borrow().peers.get(&address).and_then(|it| it.report.clone());
+                let step = self.shared.borrow().own.elector.step;
+                let state = match report {
+                    Some(Ok(Some(Report::Converting | Report::Electing(..)))) => {
+                        match ask(status, survey, &address, Query::State).await {
+                            Ok(Answer::State(state)) => Some(state),
+                            _ => None,
+                        }
+                    }
+                    _ => None,
+                };
+                let state = state.filter(|it| it.cluster == self.etcd.wal.cluster_id);
+                self.shared.send_if_modified(|shared| {
+                    let is_current = report.is_some() && shared.own.elector.step == step;
+                    is_current && shared.peers.insert(address.clone(), state.clone()) != Some(state)
+                });
+                let is_idle = matches!(report, Some(Ok(Some(Report::Electing(..)))))
+                    && self.shared.borrow().candidates.is_empty();
+                sleep(if is_idle { IDLE_PAUSE } else { PAUSE }).await;
+            }
+        });
+        join_all(polls).await;
+        std::future::pending().await
+    }
+}
+
+/// Sends a query to the member with this peer address.
+pub(super) async fn ask(
+    status: &watch::Sender<Status>,
+    survey: &Survey<'_>,
+    address: &str,
+    query: Query,
+) -> Result<Answer, String> {
+    let is_plain = status.borrow().peers.get(address).is_some_and(|it| it.is_plain);
+    survey.exchange.query(address, is_plain, survey.tls, query).await
+}
