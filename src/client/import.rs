@@ -1,4 +1,4 @@
-//! The requests of an exact import from etcd. Only the command line sends them.
+//! The requests of an exact import from etcd. Only the importer sends them.
 
 use std::time::Duration;
 

@@ -57,6 +57,9 @@ const BELOW: &[(&str, &str)] = &[
 /// The file that re-exports released names from the higher module to which they have moved.
 const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");
 
+/// The importer is a client of the store, although it lives beside the readers of etcd's files.
+const IMPORTER: &str = "etcd/database/import";
+
 /// The modules that `client` may import. From `rpc`, it may import only the listed submodules.
 const CLIENT_IMPORTS: &[&str] = &["types", "clock", "entropy", "sha256", "auth", "net"];
 const CLIENT_RPC_IMPORTS: &[&str] = &["api", "transport"];
@@ -150,6 +153,7 @@ fn violations(relative: &Path, text: &str) -> Vec<String> {
         Ok((_, target)) if (relative, target.module()) == (Path::new(MOVED_UP.0), MOVED_UP.1) => {
             None
         }
+        Ok((_, target)) if relative.starts_with(IMPORTER) && target.module() == "client" => None,
         Ok((line, target)) => Some((line, violation(&module, &target)?)),
         Err(line) => {
             Some((line, "`super` leaves the top-level module; write `crate::`".to_owned()))
@@ -170,6 +174,13 @@ fn imports_only_go_down() {
         all.extend(violations(file.strip_prefix(&root).expect("under the root"), &text));
     }
     assert!(all.is_empty(), "\n{}\n", all.join("\n"));
+}
+
+/// A node builds without the feature `cli`, so it cannot reach the client through the importer.
+#[test]
+fn the_importer_is_compiled_only_for_the_command_line() {
+    let parent = include_str!("../../src/etcd/database/mod.rs");
+    assert!(parent.contains("#[cfg(feature = \"cli\")]\npub(crate) mod import;"));
 }
 
 #[test]
@@ -232,6 +243,8 @@ fn an_import_from_a_higher_or_the_same_layer_is_detected() {
             "use crate::{\n    rpc::{\n        peer::Lane,\n        server,\n    },\n};",
         ),
         ("http/routes.rs", "use crate::rpc::server::Door;"),
+        ("etcd/database/convert/mod.rs", "use crate::client::Client;"),
+        ("etcd/database/import/job.rs", "use crate::cli::Terminal;"),
         ("node.rs", "use crate::client::Client;"),
         ("client/mod.rs", "use crate::rpc::peer::Lane;"),
         ("client/mod.rs", "use crate::rpc;"),

@@ -1,5 +1,6 @@
-//! etcd's files. `read` parses them, and `convert` turns them into a state. This file writes a
-//! snapshot in etcd's format, which both etcd and Chainfire can restore.
+//! etcd's files, and migration. `read` parses the files, `convert` turns them into a state, and
+//! `import` copies them into a running store. This file writes a snapshot in etcd's format, which
+//! both etcd and Chainfire can restore.
 //!
 //! ```text
 //!   file     bbolt database | our own snapshot | zeros up to a multiple of 4,096 | SHA-256 of all before
@@ -20,6 +21,8 @@ mod access;
 mod bolt;
 pub mod convert;
 pub mod fit;
+#[cfg(feature = "cli")]
+pub(crate) mod import;
 pub mod read;
 #[cfg(test)]
 mod tests;

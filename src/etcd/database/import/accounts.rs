@@ -3,8 +3,8 @@
 
 use tonic::Code;
 
+use super::ImportError;
 use super::live::Etcd;
-use crate::cli::failure::CommandError;
 use crate::etcd::database::read::Accounts;
 use crate::etcd::wire::etcdserverpb::{
     AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListRequest, AuthRoleListResponse,
@@ -14,7 +14,7 @@ use crate::types::access::ROOT;
 
 /// Returns the users and roles, which are empty if authentication is disabled. Returns `None` if
 /// this user may not read them.
-pub(super) async fn fetch(etcd: &mut Etcd) -> Result<Option<Accounts>, CommandError> {
+pub(super) async fn fetch(etcd: &mut Etcd) -> Result<Option<Accounts>, ImportError> {
     // Releases before 3.5 do not report whether authentication is enabled. Assume that it is, and
     // rely on the lists.
     let is_enabled = etcd.auth_status().await?.is_none_or(|status| status.enabled);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::ImportError;
 use super::database::EtcdDatabase;
 use super::pair::{KeyDigest, PairDigest, key_digest, pair_digest};
-use crate::cli::failure::CommandError;
 use crate::etcd::database::read::{ReadError, visit_changes};
 use crate::runtime::blocking;
 use crate::types::KeyRange;
@@ -32,7 +32,7 @@ impl Expected {
         saved: &EtcdDatabase,
         range: &KeyRange,
         is_exact: bool,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Self, ImportError> {
         let (file, range) = (Arc::clone(&saved.file), range.clone());
         let keys = if is_exact { saved.contents.keys.len() } else { 0 };
         let read = blocking(move || {
@@ -52,7 +52,7 @@ impl Expected {
             Some(Self { file, pairs, samples })
         });
         let failed = || format!("{} cannot be read a second time", saved.path.display());
-        read.await.ok_or_else(|| CommandError::Etcd(failed()))
+        read.await.ok_or_else(|| ImportError::Etcd(failed()))
     }
 
     /// Splits the range that was read into adjacent ranges.

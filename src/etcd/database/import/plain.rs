@@ -3,18 +3,16 @@
 
 use std::time::Duration;
 
+use super::ImportError;
 use super::compare::Comparison;
 use super::database::EtcdDatabase;
 use super::expected::Expected;
 use super::feed::ChangeFeed;
+use super::follow::Follower;
 use super::job::{Job, Summary};
 use super::live::{Etcd, Pages};
 use super::target::Target;
-use super::{access, fit, follow, pair, writers};
-use crate::cli::failure::CommandError;
-use crate::cli::grants;
-use crate::cli::signals::Signals;
-use crate::cli::terminal::Progress;
+use super::{access, fit, pair, writers};
 use crate::client::{Error, Failure};
 use crate::etcd::database::read::Accounts;
 use crate::machine::RequestRules;
@@ -25,12 +23,12 @@ pub(super) async fn import_file(
     job: &mut Job<'_>,
     saved: &EtcdDatabase,
     rules: RequestRules,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     job.summary.etcd_revision = saved.contents.revision;
-    let (grants, leases) = (grants::of_caller(&job.client).await?, &saved.contents.leases);
+    let (grants, leases) = (job.operator.grants(&job.client).await?, &saved.contents.leases);
     let (mut pairs, mut bytes, mut records) = (0, 0, saved.records(saved.pairs()));
     while let Some(pair) = records.next().await? {
-        if job.range.contains(&pair.key) {
+        if job.options.range.contains(&pair.key) {
             pairs += 1;
             bytes += u64::from(fit::stored_bytes(&pair.key, &pair.value));
             let fits = fit::plain_pair(&pair, rules, grants.as_ref());
@@ -45,14 +43,14 @@ pub(super) async fn import_file(
         return Ok(());
     };
 
-    let expected = Expected::read(saved, &job.range, false).await?;
+    let expected = Expected::read(saved, &job.options.range, false).await?;
     let mut target = Target::new(job.client.clone());
-    let copied = copy_file(&mut target, saved, &job.range, pairs).await;
+    let copied = copy_file(job, &mut target, saved, pairs).await;
     settle(job, &mut target, copied, &accounts).await?;
     job.print_copied(false)?;
     match Comparison::new(job, Some(&mut target)).with_file(job, expected).await {
-        Err(CommandError::Client(Error::Failed(Failure::PermissionDenied { reason }))) => {
-            job.terminal.warn(&format!("the imported keys were not compared: {reason}"));
+        Err(ImportError::Client(Error::Failed(Failure::PermissionDenied { reason }))) => {
+            job.operator.warn(&format!("the imported keys were not compared: {reason}"));
             Ok(())
         }
         compared => job.print(&format!("compared {} keys: no difference", compared?)),
@@ -64,9 +62,9 @@ pub(super) async fn import_live(
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
     rules: RequestRules,
-) -> Result<(), CommandError> {
-    let (grants, revision) = (grants::of_caller(&job.client).await?, etcd.revision().await?);
-    let (mut pairs, mut bytes, mut pages) = (0, 0, Pages::new(&job.range, revision));
+) -> Result<(), ImportError> {
+    let (grants, revision) = (job.operator.grants(&job.client).await?, etcd.revision().await?);
+    let (mut pairs, mut bytes, mut pages) = (0, 0, Pages::new(&job.options.range, revision));
     while let Some(page) = pages.next(etcd).await? {
         pairs += page.pairs.len() as u64;
         let sizes = page.pairs.iter().map(|pair| fit::stored_bytes(&pair.key, &pair.value));
@@ -77,11 +75,11 @@ pub(super) async fn import_live(
     job.check_space(bytes).await?;
     let accounts = super::accounts::fetch(etcd).await?;
     if accounts.is_none() {
-        job.terminal
+        job.operator
             .warn("users and roles are not imported, because only etcd's root may read them");
     }
     // A lease without keys belongs to no prefix. Not every user may list them.
-    let leases = match job.range == KeyRange::prefix("") {
+    let leases = match job.options.range == KeyRange::prefix("") {
         true => etcd.lease_ids().await.unwrap_or_default(),
         false => Vec::new(),
     };
@@ -93,24 +91,14 @@ pub(super) async fn import_live(
 
     let mut target = Target::new(job.client.clone());
     feed.copy_revision = job.summary.etcd_revision;
-    let mut pages = Pages::new(&job.range, feed.copy_revision);
-    let copied = copy_live(&mut target, etcd, &mut pages, leases).await;
+    let mut pages = Pages::new(&job.options.range, feed.copy_revision);
+    let copied = copy_live(job, &mut target, etcd, &mut pages, leases).await;
     settle(job, &mut target, copied, &accounts).await?;
-    if pages.revision != feed.copy_revision {
-        // The pages are from several revisions. Replaying the changes makes them consistent.
-        copy_changes(job, etcd, feed, &mut target, None).await?;
-    }
-    let signals = job.follows.then(Signals::listen).transpose()?;
-    job.print_copied(true)?;
-    if job.follows {
-        job.print_following()?;
-        copy_changes(job, etcd, feed, &mut target, signals).await?;
-        job.print_followed()?;
-        // Also before the comparison, because a key that it prunes looks like one that expired.
-        writers::check_stopped(job, etcd, feed).await.map_err(|error| job.stopped(error))?;
-    }
+    let is_mixed = pages.revision != feed.copy_revision;
+    let followed = copy_changes(job, Follower::new(etcd, feed, &mut target), is_mixed).await;
+    followed.map_err(|error| job.stopped(error))?;
     let (pairs, _) = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
-    if job.follows {
+    if job.options.follows {
         writers::check_stopped(job, etcd, feed).await.map_err(|error| job.stopped(error))?;
     } else {
         writers::warn_unless_stopped(job, etcd, feed).await;
@@ -118,17 +106,22 @@ pub(super) async fn import_live(
     job.print(&format!("compared {pairs} keys: no difference"))
 }
 
+/// With `is_mixed`, the first copy has pages of several revisions, which the changes make consistent.
 async fn copy_changes(
     job: &mut Job<'_>,
-    etcd: &mut Etcd,
-    feed: &mut ChangeFeed,
-    target: &mut Target,
-    signals: Option<Signals>,
-) -> Result<(), CommandError> {
-    let followed = follow::follow(etcd, feed, target, job.summary.etcd_revision, signals).await;
-    job.summary.changes = target.settle().await - job.summary.imported;
-    job.summary.etcd_revision = followed.map_err(|error| job.stopped(error))?;
-    Ok(())
+    mut follower: Follower<'_, Target>,
+    is_mixed: bool,
+) -> Result<(), ImportError> {
+    if is_mixed {
+        follower.catch_up(job).await?;
+    }
+    if !job.options.follows {
+        return job.print_copied(true);
+    }
+    follower.follow(job).await?;
+    job.print_followed()?;
+    // Also before the comparison, because a key that it prunes looks like one that expired.
+    follower.confirm_stopped(job).await
 }
 
 /// Checks users and roles, and concludes the checks that precede the first write. Returns the
@@ -138,7 +131,7 @@ async fn finish_preflight(
     accounts: Option<Accounts>,
     rules: RequestRules,
     counts: Summary,
-) -> Result<Option<Accounts>, CommandError> {
+) -> Result<Option<Accounts>, ImportError> {
     let mut accounts = accounts.unwrap_or_default();
     accounts.users.remove(ROOT);
     if !access::can_be_imported(job, &accounts).await? {
@@ -147,7 +140,7 @@ async fn finish_preflight(
     job.report_over_limit(fit::accounts(&accounts, rules))?;
     let (users, roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
     if users > 0 {
-        job.terminal.warn(
+        job.operator.warn(
             "passwords are not imported, and 'auth enable' is not applied: give the users new \
              passwords ('etcdctl user passwd NAME') or access keys ('chainfire key create NAME')",
         );
@@ -159,9 +152,9 @@ async fn finish_preflight(
 async fn settle(
     job: &mut Job<'_>,
     target: &mut Target,
-    copied: Result<(), CommandError>,
+    copied: Result<(), ImportError>,
     accounts: &Accounts,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     (job.summary.imported, job.summary.leases) = (target.settle().await, target.leases());
     copied.map_err(|error| job.stopped(error))?;
     if accounts.users.is_empty() && accounts.roles.is_empty() {
@@ -172,19 +165,19 @@ async fn settle(
 }
 
 async fn copy_file(
+    job: &Job<'_>,
     target: &mut Target,
     saved: &EtcdDatabase,
-    range: &KeyRange,
     pairs: u64,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     for (id, ttl) in &saved.contents.leases {
         target.grant(*id, Some(Duration::from_secs(ttl.unsigned_abs()))).await?;
         target.renew_when_due().await?;
     }
-    let mut progress = Progress::start("keys imported", Some(pairs));
+    let mut progress = job.operator.progress("keys imported", Some(pairs));
     let mut records = saved.records(saved.pairs());
     while let Some(pair) = records.next().await? {
-        if range.contains(&pair.key) {
+        if job.options.range.contains(&pair.key) {
             target.put(pair).await?;
             progress.set(target.written());
         }
@@ -198,16 +191,17 @@ async fn copy_file(
 
 /// Copies the pairs, page by page.
 async fn copy_live(
+    job: &Job<'_>,
     target: &mut Target,
     etcd: &mut Etcd,
     pages: &mut Pages,
     leases: Vec<i64>,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     for id in leases {
         target.has_lease(etcd, id).await?;
         target.renew_when_due().await?;
     }
-    let mut progress = Progress::start("keys copied", None);
+    let mut progress = job.operator.progress("keys copied", None);
     while let Some(page) = pages.next(etcd).await? {
         if let Some(total) = page.total {
             progress.set_total(total);

@@ -1,6 +1,7 @@
 //! A client for a running etcd cluster that fails over between its members.
 
 use std::mem;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::stream;
@@ -9,9 +10,8 @@ use tokio::sync::mpsc::{self, Sender};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
-use super::arguments::EtcdArguments;
+use super::ImportError;
 use super::grpc::Connection;
-use crate::cli::failure::CommandError;
 use crate::client::{IdentityFiles, TlsClient};
 use crate::etcd::wire::etcdserverpb::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
@@ -30,6 +30,19 @@ const PAGE_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// The maximum number of pairs in a page.
 const PAGE_PAIRS_MAX: i64 = 10_000;
+
+/// How to reach a cluster.
+pub struct EtcdEndpoints {
+    pub urls: Vec<String>,
+    /// As `NAME:PASSWORD`.
+    pub user: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub certificate: Option<PathBuf>,
+    /// The certificate's private key.
+    pub key: Option<PathBuf>,
+    /// The timeout of a request.
+    pub timeout: Duration,
+}
 
 /// The client.
 pub(super) struct Etcd {
@@ -63,13 +76,13 @@ impl Watch {
 }
 
 impl Etcd {
-    pub(super) fn new(arguments: EtcdArguments, timeout: Duration) -> Result<Self, CommandError> {
-        let first_key = KeyRange::prefix(arguments.prefix.as_encoded_bytes().to_vec()).key;
-        let EtcdArguments { from_etcd, etcd_user, etcd_ca, etcd_cert, etcd_key, .. } = arguments;
-        let usage = |text: String| CommandError::Usage(text);
-        let is_encrypted = from_etcd.iter().any(|url| url.starts_with("https://"));
+    pub(super) fn new(endpoints: EtcdEndpoints, range: &KeyRange) -> Result<Self, ImportError> {
+        let first_key = range.key.clone();
+        let EtcdEndpoints { urls, user, ca, certificate, key, timeout } = endpoints;
+        let usage = |text: String| ImportError::Usage(text);
+        let is_encrypted = urls.iter().any(|url| url.starts_with("https://"));
         let mut members = Vec::new();
-        for url in from_etcd {
+        for url in urls {
             let scheme = if is_encrypted { "https://" } else { "http://" };
             let address = url.strip_prefix(scheme).unwrap_or(&url).trim_end_matches('/');
             if address.contains('/') || !address.contains(':') {
@@ -77,11 +90,11 @@ impl Etcd {
             }
             members.push(address.to_owned());
         }
-        let tls = match (is_encrypted, etcd_ca) {
+        let tls = match (is_encrypted, ca) {
             (false, _) => None,
             (true, None) => return Err(usage("https:// requires --etcd-ca FILE".into())),
             (true, Some(ca)) => {
-                let identity = match (etcd_cert, etcd_key) {
+                let identity = match (certificate, key) {
                     (None, None) => None,
                     (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
                     _ => {
@@ -97,7 +110,7 @@ impl Etcd {
                 Some(tls.map_err(|error| usage(error.to_string()))?.with_protocols(&["h2"]))
             }
         };
-        let login = match etcd_user.as_deref().map(|user| user.split_once(':')) {
+        let login = match user.as_deref().map(|user| user.split_once(':')) {
             None => None,
             Some(Some((name, password))) => Some((name.to_owned(), password.to_owned())),
             Some(None) => return Err(usage("--etcd-user must be NAME:PASSWORD".into())),
@@ -167,7 +180,7 @@ impl Etcd {
     }
 
     /// Returns the current revision.
-    pub(super) async fn revision(&mut self) -> Result<u64, CommandError> {
+    pub(super) async fn revision(&mut self) -> Result<u64, ImportError> {
         let request =
             RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
         let response: RangeResponse = self.call("etcdserverpb.KV/Range", &request).await?;
@@ -243,7 +256,7 @@ pub(super) fn is_compacted(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("compacted")
 }
 
-impl From<Status> for CommandError {
+impl From<Status> for ImportError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
             Code::Unavailable => "; check that etcd is running and --from-etcd is correct",
@@ -279,7 +292,7 @@ impl Pages {
     }
 
     /// Reads the next page, or returns `None` after the last.
-    pub(super) async fn next(&mut self, etcd: &mut Etcd) -> Result<Option<Page>, CommandError> {
+    pub(super) async fn next(&mut self, etcd: &mut Etcd) -> Result<Option<Page>, ImportError> {
         let Some(KeyRange { key, range_end }) = self.rest.take() else { return Ok(None) };
         let revision = i64::try_from(self.revision).unwrap_or(i64::MAX);
         let mut request =

@@ -3,10 +3,10 @@
 //! It can if it is empty, or if it is unchanged since an earlier import from the same etcd. In both
 //! cases, every pair that it lacks must be newer than the store's revision.
 
+use super::super::ImportError;
 use super::super::database::{EtcdDatabase, Selection};
 use super::super::job::Job;
 use super::super::pair::{key_digest, of_ours, pair_digest};
-use crate::cli::failure::CommandError;
 use crate::client::{Error, Failure};
 use crate::types::import::{CLOSED, ImportRequest, Mark};
 use crate::types::{KeyRange, OperationError, Revision};
@@ -40,7 +40,7 @@ pub(in super::super) struct Plan {
 impl Store {
     pub(in super::super) async fn inspect(
         job: &Job<'_>,
-    ) -> Result<Result<Self, Inexact>, CommandError> {
+    ) -> Result<Result<Self, Inexact>, ImportError> {
         let inexact = |reason: &str, is_old| Ok(Err(Inexact { reason: reason.to_owned(), is_old }));
         let status = match job.request(&ImportRequest::Status).await {
             Err(Error::Failed(Failure::PermissionDenied { .. })) => {
@@ -52,7 +52,7 @@ impl Store {
             }
             status => status?,
         };
-        if job.range != KeyRange::prefix("") {
+        if job.options.range != KeyRange::prefix("") {
             return inexact("--prefix imports a part of etcd's history", false);
         }
         if let Some(mark) = status.mark.filter(|mark| mark.next.main == status.revision) {
@@ -74,7 +74,7 @@ impl Store {
         &self,
         job: &Job<'_>,
         saved: &EtcdDatabase,
-    ) -> Result<Result<Plan, String>, CommandError> {
+    ) -> Result<Result<Plan, String>, ImportError> {
         let (contents, next) = (&saved.contents, self.mark.next);
         let (mut records, mut has_keys, mut has_deleted) = (saved.pairs(), false, false);
         let mut shares_a_key = false;
@@ -107,7 +107,7 @@ impl Store {
         }
         // Clusters with the same flags have the same member IDs, so equal IDs alone do not justify
         // deleting keys.
-        if has_deleted && !(shares_a_key || self.mark.is_importing || job.prunes) {
+        if has_deleted && !(shares_a_key || self.mark.is_importing || job.options.prunes) {
             return Ok(Err("etcd has no key of the earlier import; --prune replaces them".into()));
         }
         let pairs = records.count();

@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use tonic::Code;
 
+use super::ImportError;
 use super::live::{Etcd, Watch, is_retryable};
-use crate::cli::failure::CommandError;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
@@ -34,7 +34,7 @@ pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The receiving end of the buffer. Dropping it cancels the watch.
 pub(super) struct ChangeFeed {
     buffer: UnboundedReceiver<Buffered>,
-    watcher: JoinSet<Result<(), CommandError>>,
+    watcher: JoinSet<Result<(), ImportError>>,
     deadline: Option<Instant>,
     /// Events up to this revision are part of the copy, and are skipped.
     pub(super) copy_revision: u64,
@@ -52,7 +52,7 @@ struct Buffered {
 impl ChangeFeed {
     /// Watches a range on a dedicated connection. The feed can bring any later read of etcd up to
     /// date.
-    pub(super) async fn start(etcd: &Etcd, range: KeyRange) -> Result<Self, CommandError> {
+    pub(super) async fn start(etcd: &Etcd, range: KeyRange) -> Result<Self, ImportError> {
         let mut etcd = etcd.disconnected();
         let watch = etcd.watch(&create(&range, 0)).await?;
         let copy_revision = etcd.revision().await?;
@@ -66,9 +66,9 @@ impl ChangeFeed {
     pub(super) async fn next(
         &mut self,
         timeout: Option<Duration>,
-    ) -> Result<Vec<Event>, CommandError> {
+    ) -> Result<Vec<Event>, ImportError> {
         self.deadline = timeout.map(|it| self.deadline.unwrap_or_else(|| Instant::now() + it));
-        let timed_out = |_| CommandError::Etcd("it did not send its latest changes".to_owned());
+        let timed_out = |_| ImportError::Etcd("it did not send its latest changes".to_owned());
         let received = match self.deadline {
             Some(deadline) => timeout_at(deadline, self.buffer.recv()).await.map_err(timed_out)?,
             None => self.buffer.recv().await,
@@ -77,7 +77,7 @@ impl ChangeFeed {
         let Some(Buffered { mut response, mut revision, .. }) = received else {
             return Err(match self.watcher.join_next().await {
                 Some(Ok(Err(error))) => error,
-                _ => CommandError::Etcd("the watch has ended".to_owned()),
+                _ => ImportError::Etcd("the watch has ended".to_owned()),
             });
         };
         while response.len() < BATCH_BYTES
@@ -101,7 +101,7 @@ async fn fill(
     range: KeyRange,
     mut started_after: u64,
     buffer: UnboundedSender<Buffered>,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     let (space, mut reached) = (Arc::new(Semaphore::new(BUFFER_BYTES)), started_after);
     // Older etcd releases can report progress ahead of events. Only a prefix has to rely on it:
     // otherwise every revision has an event.
@@ -152,7 +152,7 @@ fn is_after(event: &Event, revision: u64) -> bool {
 
 /// Reopens the watch, without a deadline. If the import needs etcd in the meantime, its own
 /// requests time out.
-async fn resume(etcd: &mut Etcd, request: &WatchRequest) -> Result<Watch, CommandError> {
+async fn resume(etcd: &mut Etcd, request: &WatchRequest) -> Result<Watch, ImportError> {
     loop {
         etcd.switch_member().await;
         match etcd.watch(request).await {
@@ -172,15 +172,15 @@ fn create(range: &KeyRange, start_revision: u64) -> WatchRequest {
 
 /// Returns the revision up to which all events have been delivered with this response, or 0 if it
 /// does not show that.
-fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
+fn revision(response: &WatchResponse) -> Result<u64, ImportError> {
     if response.compact_revision > 0 {
         let text = "the import fell behind, and changes that it needs were compacted; keep a longer \
                     history if this recurs";
-        return Err(CommandError::Etcd(text.to_owned()));
+        return Err(ImportError::Etcd(text.to_owned()));
     }
     if response.canceled {
         let text = format!("etcd canceled the watch: {}", response.cancel_reason);
-        return Err(CommandError::Etcd(text));
+        return Err(ImportError::Etcd(text));
     }
     if response.created {
         // The revision of the store, not that of the watch.

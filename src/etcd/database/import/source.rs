@@ -5,18 +5,12 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use tonic::Code;
 
-use super::EtcdArguments;
 use super::database::EtcdDatabase;
 use super::live::Etcd;
-use crate::cli::failure::CommandError;
-use crate::cli::seekable::open_seekable;
-use crate::cli::terminal::Progress;
-use crate::config::TlsSection;
+use super::{ImportError, Operator};
 use crate::etcd::database::read::Wal;
 use crate::runtime::blocking;
 use crate::sha256::Sha256;
@@ -29,21 +23,24 @@ const BLOCK_BYTES: u64 = 512;
 const READ_BYTES: usize = 1 << 20;
 
 /// Opens a file, or the database of a data directory.
-pub(super) async fn open(given: &Path) -> Result<EtcdDatabase, CommandError> {
+pub(super) async fn open(
+    given: &Path,
+    operator: &dyn Operator,
+) -> Result<EtcdDatabase, ImportError> {
     let is_directory = given.is_dir();
     let path = if is_directory { given.join("member/snap/db") } else { given.to_owned() };
-    let refused = |reason: &str| CommandError::Etcd(format!("{} {reason}", given.display()));
+    let refused = |reason: &str| ImportError::Etcd(format!("{} {reason}", given.display()));
     if is_directory && !path.try_exists().unwrap_or(true) {
         return Err(refused("is not an etcd data directory: it has no member/snap/db"));
     }
-    let file = open_seekable(&path, &std::env::temp_dir());
-    let file = file.map_err(|source| CommandError::File { path: path.clone(), source })?;
+    let file = operator.open(&path);
+    let file = file.map_err(|source| ImportError::File { path: path.clone(), source })?;
     // A running etcd holds an exclusive lock. The shared lock keeps etcd from starting while the
     // file is read.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
         return Err(refused("is in use by a running etcd; stop it, or use --from-etcd"));
     }
-    let saved = read(path.clone(), file).await?;
+    let saved = read(path.clone(), file, operator).await?;
     let log = path.parent().and_then(Path::parent).unwrap_or(given).join("wal");
     if !(is_directory || path.ends_with("member/snap/db") && log.is_dir()) {
         return Ok(saved);
@@ -66,13 +63,14 @@ pub(super) async fn open(given: &Path) -> Result<EtcdDatabase, CommandError> {
 /// reason if the server provides none to this user.
 pub(super) async fn download(
     etcd: &mut Etcd,
-) -> Result<Result<EtcdDatabase, String>, CommandError> {
+    operator: &dyn Operator,
+) -> Result<Result<EtcdDatabase, String>, ImportError> {
     let path = std::env::temp_dir();
-    let failed = |source| CommandError::File { path: path.clone(), source };
+    let failed = |source| ImportError::File { path: path.clone(), source };
     let mut file = tempfile::tempfile().map_err(failed)?;
     // After a linearizable read, the member has every write that was acknowledged.
     etcd.revision().await?;
-    let mut progress = Progress::start("bytes downloaded", None);
+    let mut progress = operator.progress("bytes downloaded", None);
     let (mut stream, mut bytes) = (etcd.snapshot().await, 0);
     loop {
         let message = match &mut stream {
@@ -95,42 +93,24 @@ pub(super) async fn download(
         progress.set(bytes);
     }
     progress.finish();
-    read(PathBuf::from("the downloaded snapshot"), file).await.map(Ok)
+    read(PathBuf::from("the downloaded snapshot"), file, operator).await.map(Ok)
 }
 
-/// Downloads the database of a running etcd, with the credentials in etcdctl's variables or else `tls`.
-pub(in crate::cli) async fn download_from(
-    url: String,
-    tls: Option<&TlsSection>,
-) -> Result<Arc<File>, CommandError> {
-    let file = |name, default: Option<&PathBuf>| {
-        std::env::var_os(name).map(PathBuf::from).or(default.cloned())
-    };
-    let password = std::env::var("ETCDCTL_PASSWORD").map(|password| format!(":{password}"));
-    let arguments = EtcdArguments {
-        from_etcd: vec![url],
-        etcd_user: std::env::var("ETCDCTL_USER")
-            .ok()
-            .map(|user| user + &password.unwrap_or_default()),
-        etcd_ca: file("ETCDCTL_CACERT", tls.and_then(|it| it.ca.as_ref())),
-        etcd_cert: file("ETCDCTL_CERT", tls.map(|it| &it.certificate)),
-        etcd_key: file("ETCDCTL_KEY", tls.map(|it| &it.key)),
-        ..EtcdArguments::default()
-    };
-    let mut etcd = Etcd::new(arguments, Duration::from_secs(10))?;
-    Ok(download(&mut etcd).await?.map_err(CommandError::Etcd)?.file)
-}
-
-async fn read(path: PathBuf, file: File) -> Result<EtcdDatabase, CommandError> {
-    let failed = |source| CommandError::File { path: path.clone(), source };
-    let refused = |reason| CommandError::Etcd(format!("{} {reason}", path.display()));
+async fn read(
+    path: PathBuf,
+    file: File,
+    operator: &dyn Operator,
+) -> Result<EtcdDatabase, ImportError> {
+    let failed = |source| ImportError::File { path: path.clone(), source };
+    let refused = |reason| ImportError::Etcd(format!("{} {reason}", path.display()));
     if let Some(reason) = reason_to_reject(&file).map_err(failed)? {
         return Err(refused(reason));
     }
     let (same, name) = (file.try_clone().map_err(failed)?, path.clone());
+    let progress = operator.progress("revisions read", None);
     let (is_intact, saved) = tokio::join!(
         blocking(move || is_intact(&same)),
-        blocking(move || EtcdDatabase::read(name, file))
+        blocking(move || EtcdDatabase::read(name, file, progress))
     );
     match is_intact.map_err(failed)? {
         true => saved,

@@ -6,9 +6,7 @@ use bytesize::ByteSize;
 use serde::Serialize;
 use tokio::sync::OnceCell;
 
-use crate::cli::failure::CommandError;
-use crate::cli::global::GlobalOptions;
-use crate::cli::terminal::Terminal;
+use super::{ImportError, Operator};
 use crate::client::{Client, Error, Failure};
 use crate::types::KeyRange;
 use crate::types::import::{ImportRequest, ImportResponse, Step};
@@ -23,24 +21,32 @@ const PIECE_BYTES: usize = 1 << 20;
 const LONG_STEP_ATTEMPTS: usize = 3;
 
 /// One import from etcd.
-pub(super) struct Job<'a> {
-    pub(super) global: &'a GlobalOptions,
-    pub(super) terminal: &'a mut Terminal,
+pub struct Job<'a> {
+    pub(super) options: Options,
+    pub(super) operator: &'a mut dyn Operator,
     pub(super) client: Client,
+    pub summary: Summary,
     /// The command format that the cluster writes, once it is known.
-    pub(super) format: OnceCell<u8>,
-    pub(super) range: KeyRange,
-    pub(super) follows: bool,
-    pub(super) prunes: bool,
-    pub(super) is_dry_run: bool,
-    pub(super) summary: Summary,
+    format: OnceCell<u8>,
     /// The number of reported items that exceed a limit.
-    pub(super) unfit: u64,
+    unfit: u64,
+}
+
+pub struct Options {
+    pub range: KeyRange,
+    /// Whether to copy changes until the operator has stopped etcd's writers.
+    pub follows: bool,
+    /// Whether to delete what etcd lacks.
+    pub prunes: bool,
+    pub is_dry_run: bool,
+    pub must_be_exact: bool,
+    /// The timeout of a short request.
+    pub timeout: Duration,
 }
 
 /// The totals of an import, which are also its JSON output.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct Summary {
+pub struct Summary {
     /// The last revision of etcd that was copied.
     pub(super) etcd_revision: u64,
     pub(super) imported: u64,
@@ -52,18 +58,25 @@ pub(super) struct Summary {
     pub(super) exact: bool,
 }
 
-impl Job<'_> {
-    /// Prints and flushes a line, unless the output is JSON.
-    pub(super) fn print(&mut self, line: &str) -> Result<(), CommandError> {
-        if !self.global.json() {
-            self.terminal.line(line)?;
-            self.terminal.flush()?;
+impl<'a> Job<'a> {
+    /// Prepares an import into the store of `client`.
+    pub fn new(client: Client, options: Options, operator: &'a mut dyn Operator) -> Self {
+        Self {
+            options,
+            operator,
+            client,
+            summary: Summary::default(),
+            format: OnceCell::new(),
+            unfit: 0,
         }
-        Ok(())
+    }
+
+    pub(super) fn print(&mut self, line: &str) -> Result<(), ImportError> {
+        Ok(self.operator.print(line)?)
     }
 
     /// Reports what the first copy has written.
-    pub(super) fn print_copied(&mut self, is_live: bool) -> Result<(), CommandError> {
+    pub(super) fn print_copied(&mut self, is_live: bool) -> Result<(), ImportError> {
         let Summary { imported, leases, users, roles, etcd_revision: at, .. } = self.summary;
         self.print(&match is_live {
             true => format!(
@@ -77,14 +90,7 @@ impl Job<'_> {
         })
     }
 
-    pub(super) fn print_following(&mut self) -> Result<(), CommandError> {
-        self.print(
-            "copying changes; stop the programs that write to etcd, then interrupt this command \
-             (Ctrl-C) to finish",
-        )
-    }
-
-    pub(super) fn print_followed(&mut self) -> Result<(), CommandError> {
+    pub(super) fn print_followed(&mut self) -> Result<(), ImportError> {
         let Summary { changes, etcd_revision, .. } = self.summary;
         self.print(&format!("copied {changes} changes up to revision {etcd_revision}"))
     }
@@ -93,19 +99,16 @@ impl Job<'_> {
     pub(super) fn report_over_limit(
         &mut self,
         reasons: impl IntoIterator<Item = String>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), ImportError> {
         for reason in reasons {
             self.unfit += 1;
-            match self.global.json() {
-                true => self.terminal.json(&serde_json::json!({ "unfit": reason }))?,
-                false => self.terminal.line(reason)?,
-            }
+            self.operator.list_unfit(&reason)?;
         }
         Ok(())
     }
 
     /// Checks that every node has space for pairs that take at least `bytes`. Warns if it may not.
-    pub(super) async fn check_space(&mut self, bytes: u64) -> Result<(), CommandError> {
+    pub(super) async fn check_space(&mut self, bytes: u64) -> Result<(), ImportError> {
         let statuses = self.client.cluster().status_of_each().await;
         // A user who may not read the status finds out that the store is full when a write fails.
         let spaces = statuses.into_iter().filter_map(|(_, status)| Some(status.ok()?.space));
@@ -116,7 +119,7 @@ impl Job<'_> {
             let reason = format!("the keys need at least {need}, and the store's limit is {limit}");
             self.report_over_limit([format!("{reason}; {remedy}")])?;
         } else if used + need + ByteSize(bytes / 2) > limit {
-            self.terminal.warn(&format!(
+            self.operator.warn(&format!(
                 "the keys may not fit: they need at least {need}, and {used} of the store's \
                  {limit} are in use; {remedy}"
             ));
@@ -126,15 +129,14 @@ impl Job<'_> {
 
     /// Concludes the checks that precede the first write. `planned` has the totals to report in a
     /// dry run. Returns whether the import continues.
-    pub(super) fn finish_preflight(&mut self, planned: Summary) -> Result<bool, CommandError> {
-        self.terminal.flush()?;
+    pub(super) fn finish_preflight(&mut self, planned: Summary) -> Result<bool, ImportError> {
         if self.unfit > 0 {
-            return Err(CommandError::Etcd(format!(
+            return Err(ImportError::Etcd(format!(
                 "the data does not fit (problems listed above: {}), and nothing was written",
                 self.unfit
             )));
         }
-        if self.is_dry_run {
+        if self.options.is_dry_run {
             self.summary = planned;
             let Summary { imported, leases, users, roles, etcd_revision, exact, .. } = planned;
             let how = if exact { "with their revisions" } else { "with new revisions" };
@@ -143,20 +145,20 @@ impl Job<'_> {
                  roles from revision {etcd_revision}; no limit is exceeded, and nothing was written"
             ))?;
         }
-        Ok(!self.is_dry_run)
+        Ok(!self.options.is_dry_run)
     }
 
     /// Adds to an error how many keys were written before it.
-    pub(super) fn stopped(&self, source: CommandError) -> CommandError {
+    pub(super) fn stopped(&self, source: ImportError) -> ImportError {
         let written = self.summary.imported + self.summary.changes;
-        CommandError::Import { written, source: Box::new(source) }
+        ImportError::Stopped { written, source: Box::new(source) }
     }
 
     /// Sends a request of an exact import.
     pub(super) async fn request(&self, request: &ImportRequest) -> Result<ImportResponse, Error> {
         let timeout = match request {
-            ImportRequest::Status => self.global.timeout,
-            _ => self.global.timeout.max(STEP_TIMEOUT_MIN),
+            ImportRequest::Status => self.options.timeout,
+            _ => self.options.timeout.max(STEP_TIMEOUT_MIN),
         };
         let fetch_format =
             async || self.client.cluster().status().await.map(|it| it.written_format);

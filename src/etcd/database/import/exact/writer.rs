@@ -9,9 +9,9 @@ use std::mem;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use super::super::ImportError;
 use super::super::job::Job;
 use super::super::pair::shown;
-use crate::cli::failure::CommandError;
 use crate::client::{Error, Failure};
 use crate::types::import::{KeyChange, STEP_ITEMS_MAX, Step};
 use crate::types::{LeaseId, Revision};
@@ -39,7 +39,7 @@ impl Writer {
         job: &Job<'_>,
         next: Revision,
         source: Vec<u64>,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Self, ImportError> {
         job.send(&Step::Begin { revision: next.main, source }).await?;
         Ok(Self { next, has_gaps: true, leases: BTreeMap::new(), steps: Vec::new(), bytes: 0 })
     }
@@ -48,7 +48,7 @@ impl Writer {
         &mut self,
         job: &mut Job<'_>,
         leases: &BTreeMap<LeaseId, i64>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), ImportError> {
         let leases: Vec<_> = leases.iter().map(|(id, ttl)| (*id, *ttl)).collect();
         for granted in leases.chunks(STEP_ITEMS_MAX) {
             job.send(&Step::Leases { granted: granted.to_vec(), removed: Vec::new() }).await?;
@@ -64,7 +64,7 @@ impl Writer {
         &mut self,
         job: &mut Job<'_>,
         expired: &[LeaseId],
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), ImportError> {
         if expired.is_empty() {
             return Ok(());
         }
@@ -82,7 +82,7 @@ impl Writer {
         &mut self,
         job: &mut Job<'_>,
         change: KeyChange,
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), ImportError> {
         let bytes = change.key.len() + change.value.len();
         let has_space =
             |step: &&mut Vec<_>| self.bytes + bytes <= STEP_BYTES && step.len() < STEP_ITEMS_MAX;
@@ -101,12 +101,8 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn has_unwritten(&self) -> bool {
-        !self.steps.is_empty()
-    }
-
     /// Writes the queued changes.
-    pub(super) async fn flush(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
+    pub(super) async fn flush(&mut self, job: &mut Job<'_>) -> Result<(), ImportError> {
         let mut next = self.next;
         let steps = mem::take(&mut self.steps).into_iter();
         let steps: Vec<_> = steps.map(|it| Changes::new(&mut next, self.has_gaps, it)).collect();
@@ -135,7 +131,7 @@ impl Writer {
         &mut self,
         job: &mut Job<'_>,
         revision: u64,
-    ) -> Result<(), CommandError> {
+    ) -> Result<(), ImportError> {
         self.flush(job).await?;
         if revision > self.next.main {
             job.send(&Step::Advance { next: self.next, revision }).await?;
@@ -145,7 +141,7 @@ impl Writer {
     }
 
     /// Opens the store to clients. Every lease restarts with its full TTL.
-    pub(super) async fn finish(self, job: &Job<'_>) -> Result<(), CommandError> {
+    pub(super) async fn finish(self, job: &Job<'_>) -> Result<(), ImportError> {
         let mut leases: BTreeSet<_> = self.leases.into_keys().collect();
         leases.extend(job.client.leases().list().await?);
         job.send(&Step::Finish { next: self.next, leases: leases.into_iter().collect() }).await?;
@@ -179,11 +175,11 @@ impl Changes {
         Self { step, first_key, count, pairs, next: *next }
     }
 
-    fn failure(&self, error: Error) -> CommandError {
+    fn failure(&self, error: Error) -> ImportError {
         match error {
             Error::Failed(failure @ (Failure::Operation(_) | Failure::NoSpace(_))) => {
                 let (count, first) = (self.count, shown(&self.first_key));
-                CommandError::Etcd(format!("{count} keys from {first} on: {failure}"))
+                ImportError::Etcd(format!("{count} keys from {first} on: {failure}"))
             }
             error => error.into(),
         }

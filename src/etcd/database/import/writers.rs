@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::ImportError;
 use super::feed::ChangeFeed;
 use super::job::Job;
 use super::live::Etcd;
 use super::pair::shown;
-use crate::cli::failure::CommandError;
 use crate::etcd::wire::mvccpb::event::EventType;
 
 /// The minimum time without a write after which the writers count as stopped.
@@ -52,9 +52,9 @@ pub(super) async fn check_stopped(
     job: &Job<'_>,
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     let Some(write) = first_write(job, etcd, feed).await? else { return Ok(()) };
-    Err(CommandError::Etcd(format!("a program still writes to it: {write}; stop every writer")))
+    Err(ImportError::Etcd(format!("a program still writes to it: {write}; stop every writer")))
 }
 
 /// Warns if a copy of one revision is already outdated.
@@ -62,7 +62,7 @@ pub(super) async fn warn_unless_stopped(job: &Job<'_>, etcd: &mut Etcd, feed: &m
     let found = first_write(job, etcd, feed).await;
     let unknown = |error| Some(format!("its later changes cannot be read ({error})"));
     if let Some(write) = found.unwrap_or_else(unknown) {
-        job.terminal.warn(&format!(
+        job.operator.warn(&format!(
             "etcd may have writes that this store lacks: {write}; to switch over, import again \
              with --follow"
         ));
@@ -74,10 +74,10 @@ async fn first_write(
     job: &Job<'_>,
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
-) -> Result<Option<String>, CommandError> {
+) -> Result<Option<String>, ImportError> {
     let (current, mut expired) = (etcd.revision().await?, HashSet::new());
     while feed.revision.max(job.summary.etcd_revision) < current {
-        for event in feed.next(Some(job.global.timeout)).await? {
+        for event in feed.next(Some(job.options.timeout)).await? {
             let is_put = event.r#type() == EventType::Put;
             let Some(pair) = event.kv else { continue };
             if is_put || !has_expired(job, etcd, &pair.key, &mut expired).await? {
@@ -96,7 +96,7 @@ async fn has_expired(
     etcd: &mut Etcd,
     key: &Bytes,
     expired: &mut HashSet<i64>,
-) -> Result<bool, CommandError> {
+) -> Result<bool, ImportError> {
     let Some(pair) = job.client.get(key.clone()).await? else { return Ok(true) };
     if pair.lease != 0
         && !expired.contains(&pair.lease)

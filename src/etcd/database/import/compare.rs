@@ -13,8 +13,7 @@ use super::job::Job;
 use super::live::{self, Etcd};
 use super::pair::{key_digest, of_etcd, of_ours, pair_digest, shown};
 use super::target::Target;
-use crate::cli::failure::CommandError;
-use crate::cli::terminal::Progress;
+use super::{ImportError, Progress};
 use crate::client;
 use crate::types::RangeResponse;
 use crate::types::import::KeyChange;
@@ -32,7 +31,7 @@ pub(super) struct Comparison<'a> {
     pairs: u64,
     differing: KeyCount,
     only_here: KeyCount,
-    progress: Progress,
+    progress: Box<dyn Progress>,
 }
 
 /// A count of keys, and the lowest of them.
@@ -51,15 +50,15 @@ impl KeyCount {
 impl<'a> Comparison<'a> {
     pub(super) fn new(job: &Job<'_>, target: Option<&'a mut Target>) -> Self {
         Self {
-            ours: job.client.range(job.range.clone()).pages().into_stream().boxed(),
+            ours: job.client.range(job.options.range.clone()).pages().into_stream().boxed(),
             read: VecDeque::new(),
             target,
-            prunes: job.prunes,
+            prunes: job.options.prunes,
             is_compacted: false,
             pairs: 0,
             differing: KeyCount::default(),
             only_here: KeyCount::default(),
-            progress: Progress::start("keys compared", None),
+            progress: job.operator.progress("keys compared", None),
         }
     }
 
@@ -70,9 +69,9 @@ impl<'a> Comparison<'a> {
         mut self,
         job: &Job<'_>,
         etcd: &mut Etcd,
-    ) -> Result<(u64, bool), CommandError> {
+    ) -> Result<(u64, bool), ImportError> {
         let revision = job.summary.etcd_revision;
-        let mut pages = live::Pages::new(&job.range, revision);
+        let mut pages = live::Pages::new(&job.options.range, revision);
         let mut mine = self.next().await?;
         while let Some(page) = pages.next(etcd).await? {
             self.is_compacted = pages.revision != revision;
@@ -114,10 +113,10 @@ impl<'a> Comparison<'a> {
         mut self,
         job: &Job<'_>,
         mut expected: Expected,
-    ) -> Result<u64, CommandError> {
+    ) -> Result<u64, ImportError> {
         self.pairs = expected.pairs.len() as u64;
         self.progress.set_total(self.pairs);
-        let parts = expected.split(&job.range).into_iter();
+        let parts = expected.split(&job.options.range).into_iter();
         let parts = parts.map(|part| job.client.range(part).pages().into_stream().boxed());
         self.ours = select_all(parts).boxed();
         while let Some(mine) = self.next().await? {
@@ -161,7 +160,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    async fn conclude(self, job: &Job<'_>) -> Result<u64, CommandError> {
+    async fn conclude(self, job: &Job<'_>) -> Result<u64, ImportError> {
         self.progress.finish();
         if let Some(target) = self.target {
             target.flush().await?;
@@ -171,7 +170,7 @@ impl<'a> Comparison<'a> {
             let first = shown(first);
             let lacks =
                 if self.is_compacted { "lacks or has deleted since the copy" } else { "lacks" };
-            job.terminal
+            job.operator
                 .warn(&format!("{keys} keys that etcd {lacks}, such as {first}, were {action}"));
         }
         match &self.differing {
@@ -181,8 +180,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-pub(super) fn different(keys: u64, first: &[u8]) -> CommandError {
-    CommandError::Etcd(format!(
+pub(super) fn different(keys: u64, first: &[u8]) -> ImportError {
+    ImportError::Etcd(format!(
         "{keys} keys differ from etcd, starting with {}; if no other client writes to either \
          side, import again",
         shown(first)

@@ -12,10 +12,8 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::fit;
 use super::pair::{self, KeyDigest, PairDigest};
-use crate::cli::failure::CommandError;
-use crate::cli::terminal::Progress;
+use super::{ImportError, Progress, fit};
 use crate::etcd::database::read::{Accounts, Backend, ReadError, visit_changes};
 use crate::types::LeaseId;
 use crate::types::import::{KeyChange, SOURCE_MEMBERS_MAX};
@@ -69,7 +67,7 @@ pub(super) struct Selection(Vec<u64>);
 
 /// The records of a selection in revision order, read on another thread.
 pub(super) struct Records {
-    batches: mpsc::Receiver<Result<Vec<KeyChange>, CommandError>>,
+    batches: mpsc::Receiver<Result<Vec<KeyChange>, ImportError>>,
     batch: std::vec::IntoIter<KeyChange>,
     is_complete: bool,
 }
@@ -85,8 +83,14 @@ impl From<ReadError> for Stop {
 }
 
 impl EtcdDatabase {
-    pub(super) fn read(path: PathBuf, file: File) -> Result<Self, CommandError> {
-        let contents = Contents::read(&file).map_err(|error| unreadable(&path, &error))?;
+    pub(super) fn read(
+        path: PathBuf,
+        file: File,
+        mut progress: Box<dyn Progress>,
+    ) -> Result<Self, ImportError> {
+        let contents = Contents::read(&file, |records| progress.set(records));
+        let contents = contents.map_err(|error| unreadable(&path, &error))?;
+        progress.finish();
         Ok(Self { path, file: Arc::new(file), contents })
     }
 
@@ -98,7 +102,7 @@ impl EtcdDatabase {
     }
 
     /// Returns the revision of the first selected record.
-    pub(super) async fn first_revision(&self, of: &Selection) -> Result<Option<u64>, CommandError> {
+    pub(super) async fn first_revision(&self, of: &Selection) -> Result<Option<u64>, ImportError> {
         let (file, selection) = (Arc::clone(&self.file), of.clone());
         let found = crate::runtime::blocking(move || {
             let mut first = None;
@@ -132,9 +136,9 @@ impl EtcdDatabase {
 }
 
 impl Records {
-    pub(super) async fn next(&mut self) -> Result<Option<KeyChange>, CommandError> {
+    pub(super) async fn next(&mut self) -> Result<Option<KeyChange>, ImportError> {
         if self.batch.len() == 0 && !self.is_complete {
-            let failed = || CommandError::Etcd("the reader of the database failed".to_owned());
+            let failed = || ImportError::Etcd("the reader of the database failed".to_owned());
             self.batch = self.batches.recv().await.ok_or_else(failed)??.into_iter();
             self.is_complete = self.batch.len() == 0;
         }
@@ -159,7 +163,7 @@ impl Selection {
 }
 
 impl Contents {
-    fn read(file: &File) -> Result<Self, ReadError> {
+    fn read(file: &File, progress: impl FnMut(u64)) -> Result<Self, ReadError> {
         let backend = Backend::read(file)?;
         let mut contents = Self {
             revision: 1,
@@ -169,7 +173,7 @@ impl Contents {
             accounts: Accounts::of(&backend.auth),
             ..Self::default()
         };
-        contents.read_keys(file)?;
+        contents.read_keys(file, progress)?;
         // Compaction may have removed the deletes of the last revisions.
         if backend.compact_revision > contents.revision {
             contents.revision = backend.compact_revision;
@@ -178,8 +182,8 @@ impl Contents {
         Ok(contents)
     }
 
-    fn read_keys(&mut self, file: &File) -> Result<(), ReadError> {
-        let (mut progress, mut number) = (Progress::start("revisions read", None), 0_u32);
+    fn read_keys(&mut self, file: &File, mut progress: impl FnMut(u64)) -> Result<(), ReadError> {
+        let mut number = 0_u32;
         visit_changes::<ReadError>(file, |record| {
             if record.mod_revision > self.revision {
                 self.revision = record.mod_revision;
@@ -199,12 +203,11 @@ impl Contents {
             }
             number = number.checked_add(1).ok_or(ReadError::Damaged("it has too many records"))?;
             if number.is_multiple_of(1_024) {
-                progress.set(number.into());
+                progress(number.into());
             }
             Ok(())
         })?;
-        progress.set(number.into());
-        progress.finish();
+        progress(number.into());
         Ok(())
     }
 }
@@ -224,8 +227,8 @@ fn visit_selected(
     visited.or_else(|Stop(error)| error.map_or(Ok(()), Err))
 }
 
-fn unreadable(path: &Path, error: &ReadError) -> CommandError {
-    CommandError::Etcd(format!("{}: {error}", path.display()))
+fn unreadable(path: &Path, error: &ReadError) -> ImportError {
+    ImportError::Etcd(format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -245,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_has_the_last_pair_of_each_key() {
-        let contents = Contents::read(&snapshot()).unwrap();
+        let contents = Contents::read(&snapshot(), drop).unwrap();
         assert_eq!((contents.revision, contents.keys.len()), (307, 303));
         assert_eq!(contents.leases, [(4_660, 3_600)].into());
         assert!(contents.keys.contains_key(&pair::key_digest(b"changed")));
@@ -270,10 +273,10 @@ mod tests {
         let (mut refused, flipped, shortened) = (0, snapshot(), snapshot());
         for at in (0..SNAPSHOT.len()).step_by(7).rev() {
             flipped.write_all_at(&[SNAPSHOT[at] ^ 0x41], at as u64).unwrap();
-            refused += usize::from(Contents::read(&flipped).is_err());
+            refused += usize::from(Contents::read(&flipped, drop).is_err());
             flipped.write_all_at(&[SNAPSHOT[at]], at as u64).unwrap();
             shortened.set_len(at as u64).unwrap();
-            let cut = Contents::read(&shortened);
+            let cut = Contents::read(&shortened, drop);
             assert!(cut.map_or(true, |contents| contents.keys.len() == 303), "cut at {at}");
         }
         assert!(refused > 0);

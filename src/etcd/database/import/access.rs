@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ImportError;
 use super::job::Job;
-use crate::cli::failure::CommandError;
 use crate::client::{Access, Error, Failure};
 use crate::etcd::database::read::Accounts;
 use crate::types::Permission;
@@ -24,12 +24,12 @@ struct Existing {
 pub(super) async fn can_be_imported(
     job: &Job<'_>,
     accounts: &Accounts,
-) -> Result<bool, CommandError> {
+) -> Result<bool, ImportError> {
     match job.client.access().roles().await {
         Ok(_) => Ok(true),
         Err(Error::Failed(Failure::Refused { reason } | Failure::PermissionDenied { reason })) => {
             if !accounts.users.is_empty() || !accounts.roles.is_empty() {
-                job.terminal.warn(&format!("users and roles are not imported: {reason}"));
+                job.operator.warn(&format!("users and roles are not imported: {reason}"));
             }
             Ok(false)
         }
@@ -37,7 +37,7 @@ pub(super) async fn can_be_imported(
     }
 }
 
-pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), CommandError> {
+pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), ImportError> {
     let (access, is_exact) = (job.client.access(), job.summary.exact);
     let users = access.users().await?.into_iter().map(|user| (user.name, user.roles));
     let roles = access.roles().await?.into_iter().map(|role| (role.name, role.permissions));
@@ -108,7 +108,7 @@ async fn copy_role(
 
 /// Reports the users and roles that etcd lacks, or removes them with `--prune`. A user with an
 /// access key was created in the target, and is kept with its roles.
-async fn prune(job: &Job<'_>, accounts: &Accounts, existing: Existing) -> Result<(), CommandError> {
+async fn prune(job: &Job<'_>, accounts: &Accounts, existing: Existing) -> Result<(), ImportError> {
     let (access, Existing { mut users, mut roles }) = (job.client.access(), existing);
     users.retain(|name, _| !accounts.users.contains_key(name));
     roles.retain(|name, _| !accounts.roles.contains_key(name) && name != AUTH_ENABLED);
@@ -119,16 +119,16 @@ async fn prune(job: &Job<'_>, accounts: &Accounts, existing: Existing) -> Result
     }
     users.remove(ROOT);
     let warn = |what: &str, name: &str| {
-        job.terminal.warn(&format!("{what} {name:?} is not in etcd; --prune removes it"));
+        job.operator.warn(&format!("{what} {name:?} is not in etcd; --prune removes it"));
     };
     for name in users.into_keys() {
-        match job.prunes {
+        match job.options.prunes {
             true => drop(access.remove_user(name).await?),
             false => warn("user", &name),
         }
     }
     for name in roles.into_keys() {
-        match job.prunes {
+        match job.options.prunes {
             true => drop(access.remove_role(name).await?),
             false => warn("role", &name),
         }
@@ -136,6 +136,6 @@ async fn prune(job: &Job<'_>, accounts: &Accounts, existing: Existing) -> Result
     Ok(())
 }
 
-fn failed(what: &str, name: &str, error: &Error) -> CommandError {
-    CommandError::Etcd(format!("{what} {name:?} was not imported: {error}"))
+fn failed(what: &str, name: &str, error: &Error) -> ImportError {
+    ImportError::Etcd(format!("{what} {name:?} was not imported: {error}"))
 }

@@ -3,14 +3,20 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
+use tonic::Code;
 
+use super::ImportError;
+use super::follow::Sink;
+use super::job::Job;
 use super::live::Etcd;
-use crate::cli::failure::CommandError;
 use crate::client::{Client, Error, Failure, Step, Txn};
+use crate::etcd::wire::mvccpb::Event;
+use crate::etcd::wire::mvccpb::event::EventType;
 use crate::types::import::KeyChange;
 use crate::types::limits::{LEASES_RENEWED_AT_ONCE_MAX, TXN_OPERATIONS_MAX};
 use crate::types::{OperationError, PutRequest, TxnOperation};
@@ -68,7 +74,7 @@ impl Target {
         &mut self,
         etcd: &mut Etcd,
         id: i64,
-    ) -> Result<bool, CommandError> {
+    ) -> Result<bool, ImportError> {
         if id == 0 {
             return Ok(true);
         }
@@ -111,11 +117,6 @@ impl Target {
         Ok(())
     }
 
-    /// Stops renewing the leases that are not among `ids`, so that they expire.
-    pub(super) fn keep_leases(&mut self, ids: &HashSet<i64>) {
-        self.known_leases.retain(|id, _| ids.contains(id));
-    }
-
     /// Queues a put. A key must not be written twice without a [`flush`](Self::flush) in between.
     pub(super) async fn put(&mut self, pair: KeyChange) -> Result<(), Error> {
         let KeyChange { key, value, lease, .. } = pair;
@@ -125,7 +126,7 @@ impl Target {
     }
 
     /// Queues a delete, with the same restriction as [`put`](Self::put).
-    pub(super) async fn delete(&mut self, key: bytes::Bytes) -> Result<(), Error> {
+    pub(super) async fn delete(&mut self, key: Bytes) -> Result<(), Error> {
         let bytes = key.len();
         self.add(Step::delete(key), bytes).await
     }
@@ -178,4 +179,61 @@ impl Target {
         }
         Ok(())
     }
+}
+
+impl Sink for Target {
+    async fn copy(
+        &mut self,
+        job: &mut Job<'_>,
+        etcd: &mut Etcd,
+        events: Vec<Event>,
+    ) -> Result<(), ImportError> {
+        let applied = apply(etcd, self, events).await;
+        job.summary.changes = self.settle().await - job.summary.imported;
+        applied
+    }
+
+    async fn write_queued(&mut self, _: &mut Job<'_>) -> Result<(), ImportError> {
+        Ok(self.flush().await?)
+    }
+
+    async fn tick(&mut self, _: &mut Job<'_>, _: &mut Etcd) -> Result<(), ImportError> {
+        Ok(self.renew_when_due().await?)
+    }
+
+    /// Stops renewing the leases that etcd no longer has, so that they expire.
+    async fn update_leases(&mut self, _: &mut Job<'_>, etcd: &mut Etcd) -> Result<(), ImportError> {
+        let listed: HashSet<_> = match etcd.lease_ids().await {
+            // Not every user may list leases. Their keys are deleted by events regardless.
+            Err(status) if status.code() == Code::PermissionDenied => return Ok(()),
+            ids => ids?.into_iter().collect(),
+        };
+        self.known_leases.retain(|id, _| listed.contains(id));
+        Ok(())
+    }
+}
+
+/// Writes changes in order. Changes of different keys may be written concurrently.
+async fn apply(
+    etcd: &mut Etcd,
+    target: &mut Target,
+    events: Vec<Event>,
+) -> Result<(), ImportError> {
+    let mut batch_keys: HashSet<Bytes> = HashSet::new();
+    for event in events {
+        let is_delete = event.r#type() == EventType::Delete;
+        let Some(pair) = event.kv else { continue };
+        if !batch_keys.insert(pair.key.clone()) {
+            target.flush().await?;
+            batch_keys.clear();
+            batch_keys.insert(pair.key.clone());
+        }
+        // If the key's lease has expired, a later event deletes the key anyway.
+        if is_delete || !target.has_lease(etcd, pair.lease).await? {
+            target.delete(pair.key).await?;
+        } else {
+            target.put(super::pair::of_etcd(pair)).await?;
+        }
+    }
+    Ok(target.flush().await?)
 }

@@ -7,30 +7,27 @@
 //! The store serves no other client from `begin` to `finish`, so a failed import never looks
 //! complete. The next run plans from what the store holds.
 
-mod follow;
+mod changes;
 mod plan;
 mod writer;
 
-use std::future::ready;
 use std::mem;
 
+use super::ImportError;
 use super::compare::Comparison;
 use super::database::EtcdDatabase;
 use super::expected::Expected;
 use super::feed::ChangeFeed;
-use super::follow::wait_for_finish_signal;
+use super::follow::Follower;
 use super::job::{Job, Summary};
 use super::live::Etcd;
 use super::pair::key_digest;
 use super::{access, fit, source, writers};
-use crate::cli::failure::CommandError;
-use crate::cli::signals::Signals;
-use crate::cli::terminal::Progress;
 use crate::etcd::database::read::Accounts;
 use crate::machine::RequestRules;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;
-use follow::Follower;
+use changes::CheckedWriter;
 pub(super) use plan::{Inexact, Plan, Store};
 use writer::Writer;
 
@@ -40,7 +37,7 @@ pub(super) async fn import(
     saved: EtcdDatabase,
     plan: Plan,
     etcd: Option<&mut (Etcd, ChangeFeed)>,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     let contents = &saved.contents;
     (job.summary.exact, job.summary.etcd_revision) = (true, contents.revision);
     if contents.has_unfit {
@@ -75,7 +72,7 @@ async fn write(
     (mut saved, plan): (EtcdDatabase, Plan),
     accounts: Option<Accounts>,
     etcd: Option<&mut (Etcd, ChangeFeed)>,
-) -> Result<u64, CommandError> {
+) -> Result<u64, ImportError> {
     // The load mostly waits for the cluster, so the file is read for the comparison meanwhile.
     let (all, is_file) = (KeyRange::all(), etcd.is_none());
     let expected = async {
@@ -100,25 +97,19 @@ async fn write(
     }
     drop(saved);
     feed.copy_revision = job.summary.etcd_revision;
-    if !job.follows {
+    if !job.options.follows {
         writer.finish(job).await?;
         writers::warn_unless_stopped(job, etcd, feed).await;
         return job.print_copied(true).map(|()| pairs);
     }
-    let signals = Signals::listen()?;
-    job.print_copied(true)?;
-    let mut follower = Follower::new(etcd, feed, &mut writer);
-    // Catch up with the backlog before the operator is prompted to stop the writers.
-    follower.run(job, ready(Ok(()))).await?;
-    job.print_following()?;
-    follower.run(job, wait_for_finish_signal(signals)).await?;
-    let pairs = follower.finish_check(job).await?;
-    let quiet_at = follower.activity.quiet_at();
+    let mut sink = CheckedWriter::new(&mut writer);
+    let mut follower = Follower::new(etcd, feed, &mut sink);
+    follower.follow(job).await?;
+    let pairs = changes::finish_check(job, &mut follower).await?;
     if let Some(accounts) = &accounts {
-        refresh_accounts(job, etcd, accounts).await?;
+        refresh_accounts(job, follower.etcd, accounts).await?;
     }
-    tokio::time::sleep_until(quiet_at).await;
-    writers::check_stopped(job, etcd, feed).await?;
+    follower.confirm_stopped(job).await?;
     writer.finish(job).await?;
     job.print_followed().map(|()| pairs)
 }
@@ -129,10 +120,10 @@ async fn load(
     writer: &mut Writer,
     saved: &EtcdDatabase,
     plan: Plan,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     let contents = &saved.contents;
     writer.grant(job, &contents.leases).await?;
-    let mut progress = Progress::start("keys imported", Some(plan.pairs));
+    let mut progress = job.operator.progress("keys imported", Some(plan.pairs));
     let mut records = saved.records(plan.records);
     while let Some(record) = records.next().await? {
         let before = job.summary.imported;
@@ -170,14 +161,14 @@ async fn refresh_accounts(
     job: &mut Job<'_>,
     etcd: &mut Etcd,
     copied: &Accounts,
-) -> Result<(), CommandError> {
+) -> Result<(), ImportError> {
     let Some(status) = etcd.auth_status().await? else { return Ok(()) };
     if status.enabled == copied.is_enabled && status.auth_revision <= copied.revision.max(1) {
         return Ok(());
     }
-    let saved = source::download(etcd).await?.map_err(CommandError::Etcd)?;
+    let saved = source::download(etcd, job.operator).await?.map_err(ImportError::Etcd)?;
     if let Some(reason) = fit::accounts(&saved.contents.accounts, RequestRules::DEFAULT).pop() {
-        return Err(CommandError::Etcd(reason));
+        return Err(ImportError::Etcd(reason));
     }
     access::copy(job, &saved.contents.accounts).await
 }
