@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 
 use crate::types::access::{
     KEY_NETWORKS_MAX, KEYS_PER_USER_MAX, KeyLimits, Network, PERMISSIONS_PER_ROLE_MAX, Password,
-    ROLES_MAX, ROLES_PER_USER_MAX, ROOT, Resealed, SEALED_SECRET_BYTES_MAX,
-    TEMPORARY_KEYS_PER_USER_MAX, USERS_MAX, is_key_id,
+    ROLES_PER_USER_MAX, ROOT, Resealed, SEALED_SECRET_BYTES_MAX, TEMPORARY_KEYS_PER_USER_MAX,
+    USERS_MAX, is_key_id,
 };
 use crate::types::{
     AccessEdit, AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessTables,
@@ -29,8 +29,9 @@ type Edits = Result<Vec<AccessEdit>, AccessError>;
 pub(super) fn apply(
     tables: &AccessTables,
     operation: &AccessOperation,
+    rules: RequestRules,
 ) -> Result<(OperationResponse, Vec<Change>), OperationError> {
-    let edits = edits(tables, operation)?;
+    let edits = edits(tables, operation, rules)?;
     let key_id = match operation {
         AccessOperation::CreateKey { key, .. } => key.id.clone(),
         _ => String::new(),
@@ -162,7 +163,7 @@ fn validate_key(key: &AccessKey, rules: RequestRules) -> Result<(), AccessError>
     Ok(())
 }
 
-fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
+fn edits(tables: &AccessTables, operation: &AccessOperation, rules: RequestRules) -> Edits {
     match operation {
         AccessOperation::Bootstrap(key) => Ok(bootstrap(tables, key)),
         AccessOperation::AddUser { name } => add_user(tables, name),
@@ -173,7 +174,7 @@ fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
         }
         AccessOperation::GrantRole { user, role } => grant_role(tables, user, role),
         AccessOperation::RevokeRole { user, role } => revoke_role(tables, user, role),
-        AccessOperation::AddRole { name } => add_role(tables, name),
+        AccessOperation::AddRole { name } => add_role(tables, name, rules),
         AccessOperation::RemoveRole { name } => remove_role(tables, name),
         AccessOperation::GrantPermission { role: name, permission } => {
             let mut role = role(tables, name)?.clone();
@@ -299,12 +300,12 @@ fn revoke_role(tables: &AccessTables, name: &str, role: &str) -> Edits {
     Ok(set_user(user, User { roles, ..user.clone() }))
 }
 
-fn add_role(tables: &AccessTables, name: &str) -> Edits {
+fn add_role(tables: &AccessTables, name: &str, rules: RequestRules) -> Edits {
     let name = name.to_owned();
     if name == ROOT || tables.roles.contains_key(&name) {
         return Err(AccessError::RoleExists { name });
     }
-    check_count("roles", tables.roles.len(), ROLES_MAX)?;
+    check_count("roles", tables.roles.len(), rules.roles())?;
     Ok(vec![AccessEdit::SetRole(Role { name, permissions: Vec::new() })])
 }
 

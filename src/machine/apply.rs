@@ -274,7 +274,7 @@ fn execute_base<V: StateView>(
             };
             return Ok(Ok((OperationResponse::RegisterMember, vec![change])));
         }
-        Operation::Access(operation) => return Ok(access::apply(&view.access(), operation)),
+        Operation::Access(change) => return Ok(access::apply(&view.access(), change, rules)),
         Operation::Cluster(operation) => {
             let changed = node_registry::change(&view.node_registry(), operation, now_ms);
             return Ok(changed.map(|(response, node_registry)| {

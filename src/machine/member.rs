@@ -1,24 +1,23 @@
 //! Validation of the name and addresses that a member publishes.
 
-use crate::types::limits::{ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX};
+use super::RequestRules;
+use crate::types::limits::ADDRESS_BYTES_MAX;
 use crate::types::{OperationError, PeerAddress};
 
 /// Checks that a member's name is printable and that its addresses can be dialled.
 pub(super) fn validate_member(
     address: &PeerAddress,
     client_addr: &str,
+    rules: RequestRules,
 ) -> Result<(), OperationError> {
-    validate_name(&address.name)?;
+    validate_name(&address.name, rules.node_name_bytes())?;
     validate_address("peer", &address.peer_addr)?;
     validate_address("client", client_addr)
 }
 
-fn validate_name(name: &str) -> Result<(), OperationError> {
-    if name.is_empty() || name.len() > NODE_NAME_BYTES_MAX {
-        return Err(invalid(format!(
-            "the name has {} bytes; give 1 to {NODE_NAME_BYTES_MAX}",
-            name.len()
-        )));
+fn validate_name(name: &str, bytes_max: usize) -> Result<(), OperationError> {
+    if name.is_empty() || name.len() > bytes_max {
+        return Err(invalid(format!("the name has {} bytes; give 1 to {bytes_max}", name.len())));
     }
     if name.chars().any(char::is_control) {
         return Err(invalid("the name has a control character".to_owned()));

@@ -16,18 +16,22 @@ use crate::types::{
     PeerAddress, StartClaim, StoreRegistry,
 };
 
+use super::RequestRules;
 use super::member::{validate_address, validate_member, validate_url};
 
 /// The response, and the new registry unless it stays the same.
 type Changed = Result<(ClusterOperationResponse, Option<StoreRegistry>), OperationError>;
 
 /// Checks everything that can be checked without the state.
-pub(super) fn validate_cluster(operation: &ClusterOperation) -> Result<(), OperationError> {
+pub(super) fn validate_cluster(
+    operation: &ClusterOperation,
+    rules: RequestRules,
+) -> Result<(), OperationError> {
     match operation {
         ClusterOperation::StartJoin { request, .. } => {
             let JoinRequest { name, peer_addr, client_addr, .. } = request;
             let address = PeerAddress { name: name.clone(), peer_addr: peer_addr.clone() };
-            validate_member(&address, client_addr)
+            validate_member(&address, client_addr, rules)
         }
         ClusterOperation::SetEtcdUrl { url, .. } => validate_url(url),
         ClusterOperation::ExpectJoin { peer_addr, .. } => validate_address("peer", peer_addr),

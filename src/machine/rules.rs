@@ -1,17 +1,23 @@
 //! The limits on a request that can be checked without the state.
 
 use crate::types::LeaseId;
-use crate::types::access::is_name;
-use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
+use crate::types::access::{ROLES_MAX, is_name};
+use crate::types::command_format::{
+    COMMAND_FORMAT_5, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
+};
 use crate::types::limits::{
-    KEY_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX, TXN_OPERATIONS_CEILING,
-    TXN_OPERATIONS_MAX,
+    KEY_BYTES_MAX, NODE_NAME_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX,
+    TXN_OPERATIONS_CEILING, TXN_OPERATIONS_MAX,
 };
 
 /// Longest key in command format 1, in bytes.
 const FIRST_KEY_BYTES_MAX: usize = 1_024;
 /// Longest name of a user or role in command format 1, in bytes.
 const FIRST_NAME_BYTES_MAX: usize = 128;
+/// Maximum number of roles up to command format 4.
+const FORMAT_4_ROLES_MAX: usize = 1_000;
+/// Longest node name up to command format 4, in bytes.
+const FORMAT_4_NODE_NAME_BYTES_MAX: usize = 128;
 /// The lowest lease ID. The storage uses the IDs below it for other records.
 const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
 
@@ -54,6 +60,18 @@ impl RequestRules {
 
     pub(super) fn key_bytes(self) -> usize {
         if self.is_format_1() { FIRST_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
+    }
+
+    pub(crate) fn roles(self) -> usize {
+        if self.format < COMMAND_FORMAT_5 { FORMAT_4_ROLES_MAX } else { ROLES_MAX }
+    }
+
+    pub(super) fn node_name_bytes(self) -> usize {
+        if self.format < COMMAND_FORMAT_5 {
+            FORMAT_4_NODE_NAME_BYTES_MAX
+        } else {
+            NODE_NAME_BYTES_MAX
+        }
     }
 
     pub(super) fn is_name(self, name: &str) -> bool {

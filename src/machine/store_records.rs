@@ -65,7 +65,7 @@ pub(super) fn set_auth_enabled(
     rules: RequestRules,
 ) -> Result<(OperationResponse, Vec<Change>), OperationError> {
     if rules.format < COMMAND_FORMAT_4 && tables.auth_enabled.is_none() {
-        return access::apply(tables, &operations::set_auth(is_enabled));
+        return access::apply(tables, &operations::set_auth(is_enabled), rules);
     }
     let differs = tables.is_etcd_auth_enabled() != is_enabled;
     let change = differs.then(|| set(tables, AccessEdit::SetAuthEnabled(is_enabled)));

@@ -79,10 +79,10 @@ impl RequestRules {
             | Operation::ExpireLease { .. } => Ok(()),
             Operation::GrantLease(request) => validate_grant(request, self),
             Operation::RegisterMember { address, client_addr, .. } => {
-                validate_member(address, client_addr)
+                validate_member(address, client_addr, self)
             }
             Operation::Access(operation) => Ok(access::validate(operation, self)?),
-            Operation::Cluster(operation) => validate_cluster(operation),
+            Operation::Cluster(operation) => validate_cluster(operation, self),
         }
     }
 

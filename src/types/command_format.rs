@@ -13,7 +13,7 @@
 //! | 1 | A refusal is stored for retries, and hashed, with its wording. That wording must not change. |
 //! | 2 | A refusal is stored and hashed without its wording. The hash covers the format. Keys, requests, transactions, names and lease IDs have wider limits. |
 //! | 4 | Import steps, `auth enable` and the store ID have their own operations and records. |
-//! | 5 | A command carries the leader's wall time. The leader scans long ranges, and a transaction can stage deletes. |
+//! | 5 | A command carries the leader's wall time. The leader scans long ranges, and a transaction can stage deletes. Roles and node names have wider limits. |
 //!
 //! There is no command format 3: from 4 on, a command format has the number of its data format.
 

@@ -126,7 +126,7 @@ pub const SESSION_RETRY_AFTER_MS: u64 = 1_000;
 pub const SESSIONS_EXPIRED_PER_COMMAND_MAX: usize = 64;
 
 /// Maximum length of a node name, in bytes.
-pub const NODE_NAME_BYTES_MAX: usize = 128;
+pub const NODE_NAME_BYTES_MAX: usize = 1_024;
 
 /// Maximum length of `HOST:PORT`, in bytes: a DNS name of 253 bytes and a port.
 pub const ADDRESS_BYTES_MAX: usize = 260;

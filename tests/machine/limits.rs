@@ -1,12 +1,13 @@
 //! Request validation that does not depend on the state.
 
-use chainfire::machine::{validate, validate_range, validate_txn};
+use chainfire::machine::{ApplyLimits, apply_in, validate, validate_range, validate_txn};
 use chainfire::types::limits::{
     KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX,
 };
 use chainfire::types::{
-    Compare, CompareOperator, CompareTarget, KeyRange, Operation, OperationError, RangeRequest,
-    TxnOperation, TxnRequest,
+    AccessEdit, AccessOperation, Command, Compare, CompareOperator, CompareTarget, KeyRange,
+    Operation, OperationError, PeerAddress, Principal, RangeRequest, Role, TxnOperation,
+    TxnRequest,
 };
 
 use crate::support::memory_view::MemoryView;
@@ -148,4 +149,34 @@ fn apply_rejects_an_invalid_request_with_the_same_error_as_validation() {
         assert_eq!(store.execute(operation), Err(refused));
     }
     assert_eq!(store, MemoryView::new());
+}
+
+#[test]
+fn more_roles_and_longer_node_names_need_format_5() {
+    let applies_in_4_and_5 = |roles: usize, operation: Operation| {
+        let role = |it: usize| Role { name: it.to_string(), permissions: Vec::new() };
+        let edits: Vec<_> = (0..roles).map(role).map(AccessEdit::SetRole).collect();
+        let mut store = MemoryView::new();
+        store.access = std::sync::Arc::new(store.access.edited(1, &edits));
+        let principal = Principal("test".to_owned());
+        let command =
+            Command { request_id: None, principal, auth_revision: 1, leader_time_ms: 0, operation };
+        [4, 5].map(|format| {
+            let Ok(applied) = apply_in(format, &store, &command, &ApplyLimits::default());
+            applied.response.is_ok()
+        })
+    };
+    let add = Operation::Access(AccessOperation::AddRole { name: "new".to_owned() });
+    for (roles, name_bytes, applies) in [
+        (999, 128, [true, true]),
+        (1_000, 129, [false, true]),
+        (9_999, 1_024, [false, true]),
+        (10_000, 1_025, [false, false]),
+    ] {
+        assert_eq!(applies_in_4_and_5(roles, add.clone()), applies, "{roles} roles");
+        let address = PeerAddress { name: "n".repeat(name_bytes), peer_addr: "h:1".to_owned() };
+        let register =
+            Operation::RegisterMember { node_id: 1, address, client_addr: "h:2".to_owned() };
+        assert_eq!(applies_in_4_and_5(0, register), applies, "{name_bytes} bytes");
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::read::Accounts;
 use crate::access::{Action, Grants};
 use crate::machine::RequestRules;
-use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_MAX, ROLES_PER_USER_MAX, USERS_MAX};
+use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_PER_USER_MAX, USERS_MAX};
 use crate::types::import::KeyChange;
 use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
 use crate::types::{AccessOperation, GrantLeaseRequest, LeaseId, Operation, PutRequest};
@@ -102,7 +102,7 @@ pub fn accounts(accounts: &Accounts, rules: RequestRules) -> Vec<String> {
     }
     // Root and the reserved roles count toward the limits too.
     found.extend(too_many("users", accounts.users.len(), USERS_MAX - 1));
-    found.extend(too_many("roles", accounts.roles.len(), ROLES_MAX - 2));
+    found.extend(too_many("roles", accounts.roles.len(), rules.roles() - 2));
     found
 }
 

@@ -47,7 +47,7 @@ pub const TEMPORARY_KEYS_PER_USER_MAX: usize = 32;
 /// Maximum number of users. Must be the same on every member.
 pub const USERS_MAX: usize = 10_000;
 /// Maximum number of roles. Must be the same on every member.
-pub const ROLES_MAX: usize = 1_000;
+pub const ROLES_MAX: usize = USERS_MAX;
 /// Maximum number of roles per user. Must be the same on every member.
 pub const ROLES_PER_USER_MAX: usize = 64;
 /// Maximum number of permissions per role. Must be the same on every member.
