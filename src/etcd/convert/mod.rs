@@ -1,8 +1,10 @@
 //! Conversions between etcd's messages and the store's own types.
 
+mod long_keys;
 mod request;
 mod response;
 
+pub(super) use long_keys::within_limit;
 pub(super) use request::{key_range, request_of_put, request_of_range, request_of_txn};
 pub(super) use response::{event, pair, response_of_range, response_of_txn};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::to_u64;
+use super::{to_u64, within_limit};
 use crate::etcd::failure::Failure;
 use crate::etcd::wire::etcdserverpb::compare::{
     CompareResult, CompareTarget as Target, TargetUnion,
@@ -22,7 +22,7 @@ use crate::types::{
 pub(in crate::etcd) fn key_range(key: Bytes, range_end: Bytes) -> Result<KeyRange, Failure> {
     match key.is_empty() {
         true => Err(Failure::EMPTY_KEY),
-        false => Ok(KeyRange { key, range_end }),
+        false => Ok(within_limit(KeyRange { key, range_end })),
     }
 }
 

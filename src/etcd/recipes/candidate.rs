@@ -10,6 +10,7 @@ use tonic::Code;
 use crate::entropy;
 use crate::etcd::Api;
 use crate::etcd::context::Context;
+use crate::etcd::convert::within_limit;
 use crate::etcd::failure::Failure;
 use crate::service::EndsOn;
 use crate::types::{
@@ -242,7 +243,7 @@ pub(super) async fn remove(
     key: Bytes,
     revision: u64,
 ) -> Result<u64, Failure> {
-    let range = KeyRange::single(key);
+    let range = within_limit(KeyRange::single(key));
     let delete = DeleteRangeRequest { range: range.clone(), prev_kv: false };
     let request = TxnRequest {
         compares: vec![created_at(range, revision)],
@@ -263,7 +264,7 @@ pub(super) fn created_at(range: KeyRange, revision: u64) -> Compare {
 
 /// Returns the range of all candidates' keys for `name`.
 pub(super) fn candidates(name: &[u8]) -> KeyRange {
-    KeyRange::prefix([name, b"/"].concat())
+    within_limit(KeyRange::prefix([name, b"/"].concat()))
 }
 
 /// Changes the code for a missing lease to `Unknown`, which etcd's lock and election services

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::candidate::{Candidate, as_recipe};
 use crate::etcd::Api;
 use crate::etcd::context::Context;
+use crate::etcd::convert::within_limit;
 use crate::etcd::failure::Failure;
 use crate::etcd::wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::types::{DeleteRangeRequest, KeyRange, Operation, OperationResponse};
@@ -30,7 +31,7 @@ pub(in crate::etcd) async fn unlock(
     context: &Context,
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Failure> {
-    let range = KeyRange::single(request.key);
+    let range = within_limit(KeyRange::single(request.key));
     let delete = Operation::DeleteRange(DeleteRangeRequest { range, prev_kv: false });
     match api.write(context, delete).await? {
         OperationResponse::DeleteRange(deleted) => {

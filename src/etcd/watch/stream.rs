@@ -220,7 +220,7 @@ impl WatchStream {
         let first = if create.key.is_empty() { b"\0".as_slice().into() } else { create.key };
         let request = CreateWatch {
             id: id.cast_unsigned(),
-            range: KeyRange { key: first, range_end: create.range_end },
+            range: convert::within_limit(KeyRange { key: first, range_end: create.range_end }),
             start_revision: create.start_revision.cast_unsigned(),
             prev_kv: create.prev_kv,
             skip_puts: filters.contains(&FilterType::Noput),

@@ -44,10 +44,9 @@ INTENDED = [
     ),
     Intended(
         "keys of any length",
-        "[up to 1,974 bytes](limits.md), also in reads and watches",
+        "[up to 1,974 bytes](limits.md); a read of a longer key finds nothing",
         "LMDB limits the length of a key",
-        Case("(Put|Range|DeleteRange) long key", "error", "OK", "INVALID_ARGUMENT: .*key.*"),
-        Case("Watch create of a key of 5000 bytes", "watch_id|canceled|cancel_reason", ANY, "-1|True|.*key.*"),
+        Case("Put long key", "error", "OK", "INVALID_ARGUMENT: .*key.*"),
     ),
     Intended(
         "a put under a delete is accepted if the range is open-ended, or in some nested transactions",
