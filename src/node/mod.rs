@@ -30,6 +30,7 @@ mod error;
 #[cfg(feature = "etcd")]
 mod etcd_gauges;
 mod etcd_mode;
+mod etcd_phrases;
 mod faults;
 mod gauges;
 mod handle;

@@ -11,7 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::StartError;
 use super::handle::Node;
-use super::{discovery, process};
+use super::{discovery, etcd_phrases, process};
 use crate::actors::ExitReason;
 use crate::config::NodeConfig;
 
@@ -43,6 +43,7 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
             discovery::move_aside(data_dir).await;
         }
         if is_etcd && code != 0 {
+            etcd_phrases::log_exit(code, ended.as_ref().ok());
             let reason = ended.map_or_else(|error| error.to_string(), |reason| reason.to_string());
             tracing::error!("{reason}");
             // A supervisor must not restart a removed member.
@@ -70,12 +71,13 @@ async fn run_until_exit(
     on_hangup: &impl Fn(),
 ) -> Result<ExitReason, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Runtime)?;
+    let has_etcd_peers = etcd_phrases::has_peers(&config);
     let node = tokio::select! {
         node = Node::start(config) => node?,
         () = signals.stop.received() => return Ok(ExitReason::Requested),
     };
     let reason = tokio::select! {
-        never = announce_when_ready(&node) => match never {},
+        never = announce_when_ready(&node, has_etcd_peers) => match never {},
         never = reload_on_hangup(&node, &mut signals.hangup, on_hangup) => match never {},
         reason = node.failed() => reason,
         () = signals.stop.received() => ExitReason::Requested,
@@ -117,10 +119,13 @@ impl StopSignals {
 }
 
 /// Prints the `ready` line, once per process.
-async fn announce_when_ready(node: &Node) -> Infallible {
+async fn announce_when_ready(node: &Node, has_etcd_peers: bool) -> Infallible {
     // `failed` returns the same failure to the caller.
     if node.ready().await.is_ok() {
         announce(node);
+        if has_etcd_peers {
+            etcd_phrases::log_membership();
+        }
         // Programs that launch etcd wait for this exact message.
         tracing::info!("ready to serve client requests");
         notify_systemd();

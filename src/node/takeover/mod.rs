@@ -280,6 +280,7 @@ impl Member<'_> {
             {
                 // Tools that replace the members one by one wait for one of these two signals.
                 tracing::info!("ready to serve client requests");
+                super::etcd_phrases::log_membership();
                 super::run::notify_systemd();
             }
             tokio::select! {
