@@ -59,9 +59,10 @@ impl StorageHooks for Observer {
 }
 
 impl PeerObserver for Observer {
-    fn answered(&self, peer: NodeId, _: Lane, method: &'static str, round_trip: Duration) {
+    fn answered(&self, peer: NodeId, lane: Lane, method: &'static str, round_trip: Duration) {
         self.metrics.peer_answered(peer, round_trip);
-        if method == "status" {
+        // These are the heartbeats and probes, which wait for no disk.
+        if lane == Lane::Control && matches!(method, "append" | "last_vote" | "status") {
             self.metrics.peer_pinged(peer, round_trip);
         }
     }

@@ -144,6 +144,18 @@ impl NodeMetrics {
         self.registry().counter(&requests::ETCD_PROTOCOL_ERRORS, Vec::new()).increment(1);
     }
 
+    /// Registers a method's counters at 0. etcd's dashboard subtracts handled streams from started
+    /// ones and sums failed calls, and shows nothing while a series is missing.
+    pub fn expect_grpc_calls(&self, method: &'static str, is_unary: bool) {
+        for (metric, code) in [
+            (&requests::GRPC_STARTED, None),
+            (&requests::GRPC_HANDLED, Some("OK")),
+            (&requests::GRPC_HANDLED, Some("Unavailable")),
+        ] {
+            self.registry().counter(metric, grpc_labels(method, is_unary, code)).increment(0);
+        }
+    }
+
     /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.
     pub fn grpc_call(&self, method: &'static str, is_unary: bool) -> GrpcCall {
         let began = Instant::now();
@@ -153,18 +165,22 @@ impl NodeMetrics {
     }
 }
 
+fn grpc_labels(method: &'static str, is_unary: bool, code: Option<&'static str>) -> Vec<Label> {
+    let (service, method) = method.split_once('/').unwrap_or_default();
+    let kind = match method {
+        _ if is_unary => "unary",
+        "Snapshot" | "Observe" | "RangeStream" => "server_stream",
+        _ => "bidi_stream",
+    };
+    let mut labels = code.map_or_else(Vec::new, |it| static_labels([("grpc_code", it)]));
+    let names = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
+    labels.extend(static_labels(names));
+    labels
+}
+
 impl GrpcCall {
     fn labels(&self, code: Option<&'static str>) -> Vec<Label> {
-        let (service, method) = self.method.split_once('/').unwrap_or_default();
-        let kind = match method {
-            _ if self.is_unary => "unary",
-            "Snapshot" | "Observe" | "RangeStream" => "server_stream",
-            _ => "bidi_stream",
-        };
-        let mut labels = code.map_or_else(Vec::new, |it| static_labels([("grpc_code", it)]));
-        let names = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
-        labels.extend(static_labels(names));
-        labels
+        grpc_labels(self.method, self.is_unary, code)
     }
 
     fn count(&self, metric: &Metric, code: Option<&'static str>) {

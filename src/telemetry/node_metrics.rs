@@ -79,6 +79,8 @@ impl NodeMetrics {
         for outcome in ["healed", "failed"] {
             metrics.expect(&node::HEALS, [("outcome", outcome)]);
         }
+        metrics.expect(&requests::ETCD_RECEIVED_BYTES, []);
+        metrics.expect(&requests::ETCD_SENT_BYTES, []);
         metrics.expect(&node::BACKUPS_FAILED, []);
         metrics.expect(&requests::WATCHES_TOO_LARGE, []);
         for outcome in ["joined", "failed", "cancelled"] {

@@ -13,6 +13,7 @@ use crate::types::NodeId;
 /// The cached handles of the metrics that are recorded on every call to a peer.
 pub(super) struct PeerMetrics {
     round_trip: Family<NodeId, Histogram>,
+    ping: Family<NodeId, Histogram>,
     distance: Family<NodeId, Gauge>,
     failed: Family<NodeId, Counter>,
     entries_sent: Family<NodeId, Counter>,
@@ -22,6 +23,7 @@ impl PeerMetrics {
     pub(super) fn new() -> Self {
         Self {
             round_trip: Family::new(),
+            ping: Family::new(),
             distance: Family::new(),
             failed: Family::new(),
             entries_sent: Family::new(),
@@ -63,9 +65,8 @@ impl NodeMetrics {
 
     /// Records the round trip of a call that involves no disk I/O.
     pub fn peer_pinged(&self, peer: NodeId, round_trip: Duration) {
-        self.registry()
-            .histogram(&c::PEER_PING_SECONDS, node_label("peer", peer))
-            .record(round_trip);
+        let make = || self.registry().histogram(&c::PEER_PING_SECONDS, node_label("peer", peer));
+        self.inner.peers.ping.get(&peer, make).record(round_trip);
     }
 
     /// Returns a function that counts the bytes received from and sent to a peer.

@@ -9,7 +9,7 @@ declare! {
         histogram("chainfire_peer_round_trip_seconds", Unit::Seconds, NETWORK_SECONDS)
         "Latency of calls to a peer.";
     PEER_PING_SECONDS[peer] = histogram("chainfire_peer_ping_seconds", Unit::Seconds, NETWORK_SECONDS)
-        "Round-trip time to a peer, excluding disk I/O. The leader measures it once a second.";
+        "Round-trip time to a peer, excluding disk I/O. It is measured between the leader and each follower.";
     PEER_RECEIVED_BYTES[peer] = counter("chainfire_peer_received_bytes_total")
         "Bytes received from another node.";
     PEER_SENT_BYTES[peer] = counter("chainfire_peer_sent_bytes_total")
