@@ -30,6 +30,8 @@ pub struct SupervisorArgs {
     pub raft_config: RaftConfig,
     /// The history retention settings.
     pub history_config: HistoryConfig,
+    /// The interval of automatic compaction, if it is not the default.
+    pub compaction_interval: Option<std::time::Duration>,
     /// The settings for snapshot transfers.
     pub snapshot_config: SnapshotConfig,
     /// The directory for snapshots that are being received.

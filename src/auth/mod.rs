@@ -140,6 +140,10 @@ pub const NODE_KEY_ID: &str = "@node";
 #[cfg(feature = "server")]
 pub const CERTIFICATE_ID: &str = "@certificate";
 
+/// The credential ID of a caller that presented a JWT.
+#[cfg(feature = "server")]
+pub(crate) const JWT_ID: &str = "@jwt";
+
 /// The prefix of the credential ID of a caller that `chainfire etcd` trusts until `auth enable`.
 /// The caller's name follows it.
 #[doc(hidden)]

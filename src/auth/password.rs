@@ -25,7 +25,7 @@ pub const PASSWORD_BYTES_MAX: usize = 1_024;
 pub const BCRYPT_BYTES_MAX: usize = 72;
 
 /// etcd's default for `--bcrypt-cost`.
-const BCRYPT_COST: u32 = 10;
+pub const BCRYPT_COST: u32 = 10;
 
 /// Length of a salt in bytes.
 pub const SALT_BYTES: usize = 16;
@@ -51,9 +51,9 @@ pub fn is_bcrypt(hash: &str) -> bool {
     hash.parse::<bcrypt::HashParts>().is_ok_and(|parts| (4..=31).contains(&parts.get_cost()))
 }
 
-/// Hashes a password as etcd does by default. Only its first [`BCRYPT_BYTES_MAX`] count.
-pub fn bcrypt_hash(password: &[u8], salt: [u8; SALT_BYTES]) -> String {
-    let hash = bcrypt::hash_with_salt(password, BCRYPT_COST, salt);
+/// Hashes a password as etcd does. Only its first [`BCRYPT_BYTES_MAX`] count. `cost` is 4 to 31.
+pub fn bcrypt_hash(password: &[u8], cost: u32, salt: [u8; SALT_BYTES]) -> String {
+    let hash = bcrypt::hash_with_salt(password, cost, salt);
     hash.expect("the cost is within bcrypt's limits").format_for_version(bcrypt::Version::TwoA)
 }
 

@@ -2,14 +2,14 @@
 
 use std::net::ToSocketAddrs as _;
 
-use crate::types::etcd_records::address_of;
+use crate::types::etcd_records::{address_of, normalized};
 
 /// etcd's default `--initial-cluster-token`, which is treated as no token.
 pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// Returns the address at which a URL is reached, or why the URL is invalid.
 pub(super) fn address(url: &str) -> Result<String, String> {
-    address_of(url).ok_or_else(|| {
+    address_of(&normalized(url)).ok_or_else(|| {
         format!("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs")
     })
 }

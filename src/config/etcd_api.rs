@@ -1,8 +1,10 @@
 //! Settings of etcd's API that the section `[etcd]` does not have, and the mode of `chainfire etcd`.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +97,38 @@ pub struct EtcdMode {
     pub forces_removals: bool,
     /// etcd's `--max-learners`, with which its log is read.
     pub learners_max: usize,
+    /// Whether `member add` enforces `learners_max`.
+    pub limits_learners: bool,
+    /// Whether the JSON API is off.
+    pub refuses_json: bool,
+    /// The idle time before a keepalive ping, and the timeout for its acknowledgement. If either
+    /// is zero, no pings are sent.
+    pub keepalive: Option<(Duration, Duration)>,
+    /// The interval of automatic compaction.
+    pub compaction_interval: Option<Duration>,
+    /// The TTL to which a shorter lease is raised, in seconds.
+    pub lease_ttl_min_s: i64,
+    /// The cost with which new passwords are hashed.
+    pub bcrypt_cost: Option<u32>,
+    /// The key of `--auth-token jwt`.
+    pub jwt: Option<JwtKey>,
+}
+
+/// The key with which JWTs are verified.
+#[derive(Clone, PartialEq, Eq)]
+pub struct JwtKey {
+    /// The signing method, such as `RS256`.
+    pub method: String,
+    /// The public key, or the secret of an HMAC.
+    pub bytes: Vec<u8>,
+    /// Whether a password obtains a token. Without a private key, etcd issues none.
+    pub allows_logins: bool,
+}
+
+impl fmt::Debug for JwtKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JwtKey").field("method", &self.method).finish_non_exhaustive()
+    }
 }
 
 /// An address to listen on, with its scheme.

@@ -33,7 +33,7 @@ pub use archive::{ArchiveConfig, ArchiveUrl};
 pub use error::ConfigError;
 pub use etcd_api::EtcdApiConfig;
 #[doc(hidden)]
-pub use etcd_api::{EtcdMode, ListenUrl};
+pub use etcd_api::{EtcdMode, JwtKey, ListenUrl};
 pub use initial_cluster::{InitialCluster, InitialClusterError};
 pub use optional_listener::{
     ETCD_PORT, ListenEtcd, ListenMetrics, METRICS_PORT, OptionalListener, OptionalListenerError,

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use super::context::Context;
 use super::failure::Failure;
 use super::maintenance::PortableSnapshots;
-use super::request_body::{RequestBudget, SMALL_MESSAGE_BYTES};
+use super::request_body::{LimitedBody, RequestBudget, SMALL_MESSAGE_BYTES};
 use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
 use crate::actors::{Keyring, SnapshotHandle};
@@ -151,7 +151,7 @@ impl Api {
         let signature_rules = VerifyRules { region, service: service_name, authorities };
         let large_responses = Arc::new(Semaphore::new(LARGE_RESPONSES_MAX));
         let logins = Arc::new(Semaphore::new(LOGINS_MAX));
-        let request_budget = RequestBudget::new(to_usize(config.pending_bytes_max), timeout);
+        let request_budget = RequestBudget::new(to_usize(config.pending_bytes_max));
         Arc::new(Self {
             service: Arc::new(service.with_rules(rules)),
             keyring,
@@ -207,6 +207,13 @@ impl Api {
             Ok(_) => to_usize(self.config.request_bytes_max) + MESSAGE_OVERHEAD_BYTES,
             Err(_) => SMALL_MESSAGE_BYTES,
         }
+    }
+
+    /// Applies the limits to the body of a request. Under `chainfire etcd`, an authenticated caller
+    /// may send it as slowly as to etcd.
+    pub(super) fn limit_body<B>(&self, body: B, context: &Context) -> LimitedBody<B> {
+        let has_timeout = self.trusted.is_none() || context.caller.is_err();
+        self.request_budget.limit(body, has_timeout.then_some(self.timeout))
     }
 
     /// Returns the size limit of a fully buffered response, in bytes.

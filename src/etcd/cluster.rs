@@ -11,7 +11,7 @@ use super::wire::etcdserverpb::{
     MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
 use crate::types::command_format::COMMAND_FORMAT_4;
-use crate::types::etcd_records::{EtcdChange, address_of, fits};
+use crate::types::etcd_records::{EtcdChange, address_of, fits, normalized};
 use crate::types::{
     ClusterRequest, JoinPhase, JoinTarget, LogOperation, Member, MemberRole, NodeId, StoreRegistry,
 };
@@ -57,6 +57,7 @@ impl Api {
         urls: Vec<String>,
     ) -> Result<(), Failure> {
         if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
+            let urls = urls.iter().map(|url| normalized(url)).collect();
             let change = LogOperation::Etcd(EtcdChange::SetPeerUrls(node, urls));
             self.service.administer(context.caller()?, change, context.within).await?;
             self.service.catch_up(APPLY_TIMEOUT).await;
@@ -115,6 +116,10 @@ pub(super) async fn add(
     };
     if known.iter().any(is_taken) {
         return Err(Failure::PEER_URL_EXISTS);
+    }
+    let learners = known.iter().filter(|member| member.is_learner).count();
+    if request.is_learner && api.mode.limits_learners && learners >= api.mode.learners_max {
+        return Err(Failure::TOO_MANY_LEARNERS);
     }
     let target = if request.is_learner { JoinTarget::Learner } else { JoinTarget::Voter };
     let expect = ClusterRequest::Expect { peer_addr: peer_addr.clone(), target };
@@ -200,7 +205,8 @@ pub(super) async fn promote(
 
 /// Returns the peer address in the first of a member's URLs.
 fn peer_address(urls: &[String]) -> Result<String, Failure> {
-    let is_valid = fits(urls) && urls.iter().all(|url| address_of(url).is_some());
+    let urls: Vec<_> = urls.iter().map(|url| normalized(url)).collect();
+    let is_valid = fits(&urls) && urls.iter().all(|url| address_of(url).is_some());
     urls.first()
         .filter(|_| is_valid)
         .and_then(|url| address_of(url))

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::failure::Failure;
+use super::stall::ResponseTracker;
 use crate::service::Caller;
 
 /// Everything about a call except its message.
@@ -13,8 +14,11 @@ pub(super) struct Context {
     pub(super) caller: Result<Caller, Failure>,
     /// The client's address.
     pub(super) remote: SocketAddr,
-    /// How long the call may take.
+    /// How long one step of the call may take.
     pub(super) within: Duration,
+    /// How long a unary call may take in total.
+    pub(super) overall: Duration,
+    pub(super) responses: ResponseTracker,
     /// Whether the client wants an error instead of waiting while there is no leader.
     pub(super) needs_leader: bool,
     /// Whether the client library resumes an interrupted watch transparently, as Go's does.

@@ -62,6 +62,11 @@ impl Failure {
         precondition("etcdserver: can only promote a learner member");
     pub(super) const LEARNER_NOT_READY: Self =
         precondition("etcdserver: can only promote a learner member which is in sync with leader");
+    pub(super) const TOO_MANY_LEARNERS: Self =
+        precondition("etcdserver: too many learner members in cluster");
+    pub(super) const OLD_AUTH_REVISION: Self = invalid("etcdserver: revision of auth store is old");
+    pub(super) const VERIFY_ONLY: Self =
+        Self::new(Code::Unknown, "auth: token signing attempted with verify-only key");
     pub(super) const NO_ROOT: Self = precondition("etcdserver: root user does not exist");
     pub(super) const BAD_LEADER: Self = precondition("etcdserver: bad leader transferee");
     pub(super) const NO_ROLE: Self = invalid("etcdserver: role name is empty");

@@ -17,7 +17,7 @@ pub fn request(bytes: &[u8]) {
     bytes.chunks(61).for_each(|piece| drop(frames.filter(piece)));
     let definitions = definitions();
     let types = METHODS.iter().filter_map(|method| Types::of(&definitions, method.name));
-    let of_json = types.filter_map(|types| types.read(bytes).ok());
+    let of_json = types.flat_map(|types| types.read_all(bytes.to_vec().into()).flatten());
     // Any result is acceptable; only a panic is a failure.
     for message in of_json.chain([bytes.to_vec().into()]) {
         let put = decode(message.clone()).and_then(request_of_put).map(Operation::Put);

@@ -1,7 +1,7 @@
 //! etcd's calls as JSON over HTTP, for clients that do not use gRPC.
 //!
-//! A stream is an unbounded response with one line for each message. The request body is the
-//! client's only message.
+//! A stream is an unbounded response with one line for each message. The request body holds all
+//! of the client's messages. `websocket` lets a client send them one by one.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::context::Context;
 use super::failure::Failure;
 use super::identity::Peer;
 use super::json::{Types, joined};
-use super::message::{Framed, holding};
+use super::message::{Framed, Requests, holding};
 use super::methods::Handler;
 use super::request_body::{LimitedBody, SMALL_MESSAGE_BYTES};
 use super::signed;
@@ -65,24 +65,42 @@ pub(super) async fn serve(
     body: Incoming,
     signature: Option<(CheckedHead, &Peer)>,
 ) -> Response<Body> {
-    let mut body = api.request_budget.limit(body);
+    let mut body = api.limit_body(body, &context);
     let bytes_max = match signature {
         Some(_) => to_usize(api.config.request_bytes_max) + SMALL_MESSAGE_BYTES,
         None => api.message_bytes_max(&context),
-    };
-    let refuse = |failure: &Failure| {
-        api.note_limit(failure);
-        refuse(failure)
     };
     // Base64 and field names can double the size of a message.
     let read = read(&mut body, 2 * bytes_max).await.and_then(|body| {
         if let Some((checked, peer)) = signature {
             context.caller = Ok(signed::signer(&api, checked, body.clone(), peer)?);
         }
-        types.read(&body)
+        Ok(body)
     });
-    let message = match read {
-        Ok(message) => message,
+    // The body counts against the budget until the call has responded and read its last message.
+    let counted = Arc::new(body.into_permit());
+    let requests = match read {
+        Ok(json) => stream::iter(types.read_all(holding(json, Arc::clone(&counted)))).boxed(),
+        Err(failure) => stream::iter([Err(failure)]).boxed(),
+    };
+    call(api, context, handler, types, requests).await
+}
+
+/// Executes a call. As in etcd, a unary call reads only the first request, and a missing request is
+/// an empty one.
+pub(super) async fn call(
+    api: Arc<Api>,
+    context: Context,
+    handler: Handler,
+    types: &Types,
+    mut requests: Requests,
+) -> Response<Body> {
+    let refuse = |failure: &Failure| {
+        api.note_limit(failure);
+        refuse(failure)
+    };
+    let message = match requests.next().await.transpose() {
+        Ok(message) => message.unwrap_or_default(),
         Err(failure) => return refuse(&failure),
     };
     match handler {
@@ -91,7 +109,7 @@ pub(super) async fn serve(
         }
         Handler::Unary(handler) => {
             let response =
-                timeout(context.within, handler(Arc::clone(&api), context, message)).await;
+                timeout(context.overall, handler(Arc::clone(&api), context, message)).await;
             let response = response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN));
             let written = response.and_then(|framed| Ok((types.write(framed.message())?, framed)));
             match written {
@@ -106,7 +124,7 @@ pub(super) async fn serve(
             }
         }
         Handler::Streaming(handler) => {
-            let requests = stream::iter([Ok(message)]).boxed();
+            let requests = stream::iter([Ok(message)]).chain(requests).boxed();
             let types = types.clone();
             let lines = handler(Arc::clone(&api), context, requests).map(move |response| {
                 let line = match response.and_then(|response| types.write(response)) {

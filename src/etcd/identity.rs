@@ -12,16 +12,20 @@ use std::time::Duration;
 
 use http::header::ORIGIN;
 use http::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::context::Context;
 use super::failure::Failure;
+use super::methods::Method;
+use super::stall::Progress;
+use super::websocket::WebSocketCall;
 use super::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
-use super::{Api, Trusted};
+use super::{Api, Trusted, jwt};
 use crate::actors::Keyring;
-use crate::auth::TRUSTED_ID;
 use crate::auth::password::{self, PASSWORD_BYTES_MAX};
 use crate::auth::web_page::is_foreign;
+use crate::auth::{JWT_ID, TRUSTED_ID};
 use crate::net::Stream;
 use crate::net::listener::ConnectionSlot;
 use crate::net::tls::common_name;
@@ -31,8 +35,7 @@ use crate::service::{Caller, CallerRefused};
 use crate::types::Principal;
 use crate::{clock, entropy};
 
-/// How long a connection may stay open without an authenticated request. Connection slots are
-/// limited, and a client that is disconnected reconnects.
+/// How long a connection may stay open without an authenticated request, under `chainfire serve`.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The headers that may contain a token, in this order.
@@ -48,6 +51,9 @@ pub(super) struct Peer {
     /// Whether the connection has been authenticated, by a certificate or by any request.
     is_known: AtomicBool,
     slot: Arc<ConnectionSlot>,
+    pub(super) progress: Progress,
+    /// The call that takes the connection over after a WebSocket handshake.
+    pub(super) websocket: Mutex<Option<Box<WebSocketCall>>>,
 }
 
 /// A certificate that TLS has verified.
@@ -63,7 +69,15 @@ impl Peer {
         let certificate =
             certificate.map(|presented| PeerCertificate { name: common_name(presented) });
         let has_tls = matches!(stream, Stream::Tls(_));
-        Self { remote, has_tls, certificate, is_known: AtomicBool::new(false), slot }
+        Self {
+            remote,
+            has_tls,
+            certificate,
+            is_known: AtomicBool::new(false),
+            slot,
+            progress: Progress::default(),
+            websocket: Mutex::default(),
+        }
     }
 
     /// Completes if the connection is still unauthenticated after [`AUTHENTICATION_TIMEOUT`], and otherwise
@@ -84,12 +98,15 @@ impl Peer {
 }
 
 impl Api {
-    /// Admits a connection with a verified certificate at once. Kubernetes opens hundreds, and may not
-    /// use them for minutes.
-    pub(super) fn admit_certified(&self, peer: &Peer) {
-        let Some(certificate) = &peer.certificate else { return };
-        let quota_owner = certificate.name.clone().unwrap_or_else(|| peer.remote.ip().to_string());
-        self.admit(peer, &quota_owner);
+    /// Admits a connection at once if it has a verified certificate or needs no credentials.
+    /// Kubernetes opens hundreds, and may not use them for minutes.
+    pub(super) fn admit_trusted(&self, peer: &Peer) {
+        let address = || peer.remote.ip().to_string();
+        if let Some(certificate) = &peer.certificate {
+            self.admit(peer, &certificate.name.clone().unwrap_or_else(address));
+        } else if self.keyring.is_none() || self.trusted_user(&HeaderMap::new(), peer).is_some() {
+            self.admit(peer, &address());
+        }
     }
 
     /// Admits the connection on which a request of `caller` has arrived.
@@ -199,7 +216,6 @@ impl Api {
     }
 
     /// Authenticates a request by its token, or else by the client's certificate.
-    /// `needs_no_user` means that the method needs no user.
     ///
     /// # Errors
     /// The request has neither token nor certificate, the token is invalid, or the certificate
@@ -208,7 +224,7 @@ impl Api {
         &self,
         headers: &HeaderMap,
         peer: &Peer,
-        needs_no_user: bool,
+        method: &Method,
     ) -> Result<Caller, Failure> {
         let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name));
         let user = match (&self.keyring, token) {
@@ -219,7 +235,7 @@ impl Api {
                 let missing = if is_remote { Failure::UNTRUSTED } else { Failure::NO_USER };
                 let certificate = peer.certificate_for(headers).ok_or(missing)?;
                 let user = certificate.name.as_ref().and_then(|name| keyring.certified(name));
-                if user.is_none() && !needs_no_user {
+                if user.is_none() && !method.needs_no_user() {
                     self.refuse_certificate(certificate, peer.remote);
                 }
                 let is_nameless = certificate.name.is_none() && self.trusted.is_some();
@@ -229,18 +245,38 @@ impl Api {
                     Failure::PERMISSION_DENIED
                 })?)
             }
-            (Some(keyring), Some(token)) => {
-                let token = token.to_str().ok();
-                let now = clock::wall().as_secs();
-                let user =
-                    token.and_then(|it| self.tokens.bearer(it, now, |at| keyring.bearer(it, at)));
-                Some(user.ok_or(Failure::INVALID_TOKEN)?)
-            }
+            (Some(keyring), Some(token)) => Some(self.bearer(keyring, token, method)?),
         };
         let caller =
             Caller { user, remote: peer.remote, request_id: entropy::draw(), signed: None };
         self.admit_caller(peer, &caller);
         Ok(caller)
+    }
+
+    /// Returns the user of one of our tokens, or of a JWT.
+    fn bearer(
+        &self,
+        keyring: &Keyring,
+        token: &HeaderValue,
+        method: &Method,
+    ) -> Result<SessionUser, Failure> {
+        let token = token.to_str().map_err(|_| Failure::INVALID_TOKEN)?;
+        // etcd accepts this prefix since 3.6.
+        let token =
+            token.strip_prefix("Bearer ").filter(|_| self.trusted.is_some()).unwrap_or(token);
+        let now = clock::wall().as_secs();
+        if let Some(user) = self.tokens.bearer(token, now, |at| keyring.bearer(token, at)) {
+            return Ok(user);
+        }
+        let claims = self.mode.jwt.as_ref().and_then(|key| jwt::verify(key, token, now));
+        let (claims, view) = (claims.ok_or(Failure::INVALID_TOKEN)?, keyring.view());
+        if method.uses_keys() && (claims.revision as u64) < view.revision() {
+            return Err(Failure::OLD_AUTH_REVISION);
+        }
+        if !view.is_active_user(&claims.username) {
+            return Err(Failure::PERMISSION_DENIED);
+        }
+        Ok(SessionUser { principal: Principal(claims.username), access_key_id: JWT_ID.to_owned() })
     }
 }
 
@@ -255,6 +291,9 @@ pub(super) async fn authenticate(
     api.try_to_catch_up(context).await;
     if api.is_open() && context.caller.as_ref().is_ok_and(is_trusted) {
         return Err(Failure::NOT_ENABLED);
+    }
+    if api.mode.jwt.as_ref().is_some_and(|key| !key.allows_logins) {
+        return Err(Failure::VERIFY_ONLY);
     }
     let expires = api.tokens.expiry(clock::wall().as_secs());
     let AuthenticateRequest { name, password } = request;
@@ -309,6 +348,8 @@ mod tests {
             certificate,
             is_known,
             slot: Arc::new(ConnectionSlot::alone()),
+            progress: Progress::default(),
+            websocket: Mutex::default(),
         };
         let mut headers = HeaderMap::new();
         assert!(peer.certificate_for(&headers).is_some());

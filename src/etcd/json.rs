@@ -11,6 +11,7 @@ use prost::Message;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
 };
+use serde_json::value::RawValue;
 use tonic::Code;
 
 use super::failure::Failure;
@@ -43,17 +44,27 @@ impl Types {
         Some(Self { request: method.input(), response: method.output() })
     }
 
-    /// Parses a request. An empty body is an empty request, and unknown fields are ignored.
-    pub(super) fn read(&self, json: &[u8]) -> Result<Bytes, Failure> {
-        let options = DeserializeOptions::new().deny_unknown_fields(false);
-        let json = if json.iter().all(u8::is_ascii_whitespace) { b"{}" } else { json };
-        let mut reader = serde_json::Deserializer::from_slice(json);
-        let message =
-            DynamicMessage::deserialize_with_options(self.request.clone(), &mut reader, &options);
-        let message = message.and_then(|message| reader.end().map(|()| message));
-        let message = message
-            .map_err(|error| Failure::custom(Code::InvalidArgument, format!("json: {error}")))?;
-        Ok(message.encode_to_vec().into())
+    /// Parses consecutive requests, up to the first that is malformed. Unknown fields are ignored.
+    pub(super) fn read_all(
+        &self,
+        mut json: Bytes,
+    ) -> impl Iterator<Item = Result<Bytes, Failure>> + use<> {
+        let request = self.request.clone();
+        std::iter::from_fn(move || {
+            let rest = std::mem::take(&mut json);
+            let mut values = serde_json::Deserializer::from_slice(&rest).into_iter::<&RawValue>();
+            let options = DeserializeOptions::new().deny_unknown_fields(false);
+            let message = values.next()?.and_then(|value| {
+                DynamicMessage::deserialize_with_options(request.clone(), value, &options)
+            });
+            Some(match message {
+                Ok(message) => {
+                    json = rest.slice(values.byte_offset()..);
+                    Ok(message.encode_to_vec().into())
+                }
+                Err(error) => Err(Failure::custom(Code::InvalidArgument, format!("json: {error}"))),
+            })
+        })
     }
 
     /// Writes a response with the field names of the definitions.

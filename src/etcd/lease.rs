@@ -30,7 +30,8 @@ pub(super) async fn grant(
 ) -> Result<LeaseGrantResponse, Failure> {
     let LeaseGrantRequest { ttl, id } = request;
     let id = if id == 0 { drawn_lease_id(entropy::draw()) } else { id };
-    let grant = Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds: ttl });
+    let ttl_seconds = ttl.max(api.mode.lease_ttl_min_s);
+    let grant = Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds });
     match api.write(context, grant).await? {
         OperationResponse::GrantLease(granted) => Ok(LeaseGrantResponse {
             header: api.header(granted.revision),

@@ -30,7 +30,27 @@ impl Method {
     /// waits for as long as that takes. Streams have no overall deadline either; only their steps
     /// do.
     pub(super) fn waits(&self) -> bool {
-        matches!(self.name, "v3lockpb.Lock/Lock" | "v3electionpb.Election/Campaign")
+        matches!(
+            self.name,
+            "v3lockpb.Lock/Lock"
+                | "v3electionpb.Election/Campaign"
+                | "etcdserverpb.Maintenance/Defragment"
+        )
+    }
+
+    /// Returns whether the call takes longer on a larger or busier store. Unless the client sets a
+    /// deadline, only its steps have one.
+    pub(super) fn is_long(&self) -> bool {
+        let name = self.name.rsplit('/').next();
+        matches!(name, Some("Range" | "Compact" | "Hash" | "HashKV" | "Authenticate"))
+    }
+
+    /// Returns whether the call may need permissions on keys. Only then does etcd refuse a JWT that
+    /// is older than the users and roles.
+    pub(super) fn uses_keys(&self) -> bool {
+        let others = ["Auth/", "Cluster/", "Maintenance/", "Lease/LeaseGrant", "KV/Compact"];
+        let name = self.name.trim_start_matches("etcdserverpb.");
+        !others.iter().any(|other| name.starts_with(other))
     }
 
     /// Returns whether a request may carry a signature instead of a token.
@@ -99,7 +119,10 @@ macro_rules! framed {
             name: $name,
             paths: &$paths,
             handler: Handler::Unary(|api, context, message| {
-                Box::pin(async move { $handler(&api, &context, decode(message)?).await })
+                Box::pin(async move {
+                    let response = $handler(&api, &context, decode(message)?).await?;
+                    Ok(context.responses.track(response))
+                })
             }),
         }
     };

@@ -34,6 +34,7 @@ mod http2;
 mod identity;
 mod interruption;
 mod json;
+pub mod jwt;
 mod kv;
 mod lease;
 mod maintenance;
@@ -47,10 +48,12 @@ mod request_body;
 mod routes;
 mod server;
 mod signed;
+mod stall;
 mod tokens;
 mod unary;
 mod watch;
 mod web;
+mod websocket;
 #[rustfmt::skip]
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::unwrap_used)]
 pub mod wire;

@@ -30,31 +30,36 @@ pub(super) struct RequestBudget {
     bytes: Arc<Semaphore>,
     /// The part that is reserved for small requests.
     reserved_bytes: usize,
-    /// How long a request may take to arrive.
-    within: Duration,
 }
 
-/// A request body that counts against the budget and has a timeout.
+/// A request body that counts against the budget and may have a timeout.
 pub(super) struct LimitedBody<B = Incoming> {
     body: B,
     request_budget: RequestBudget,
     held: Option<OwnedSemaphorePermit>,
+    /// How long the request may take to arrive.
+    within: Option<Duration>,
     /// Starts when a read first has to wait.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl RequestBudget {
-    pub(super) fn new(bytes_max: usize, within: Duration) -> Self {
-        Self { bytes: Arc::new(Semaphore::new(bytes_max)), reserved_bytes: bytes_max / 8, within }
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { bytes: Arc::new(Semaphore::new(bytes_max)), reserved_bytes: bytes_max / 8 }
     }
 
     /// Applies the limits to a body. Its bytes count until it is dropped.
-    pub(super) fn limit<B>(&self, body: B) -> LimitedBody<B> {
-        LimitedBody { body, request_budget: self.clone(), held: None, timer: None }
+    pub(super) fn limit<B>(&self, body: B, within: Option<Duration>) -> LimitedBody<B> {
+        LimitedBody { body, request_budget: self.clone(), held: None, within, timer: None }
     }
 }
 
 impl<B> LimitedBody<B> {
+    /// Returns what keeps the request's bytes counted.
+    pub(super) fn into_permit(self) -> Option<OwnedSemaphorePermit> {
+        self.held
+    }
+
     /// Counts more bytes of the request.
     pub(super) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
         let RequestBudget { bytes: free, reserved_bytes, .. } = &self.request_budget;
@@ -92,7 +97,7 @@ impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for LimitedBody<B
             }
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => {
-                let within = self.request_budget.within;
+                let Some(within) = self.within else { return Poll::Pending };
                 let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(within)));
                 timer.as_mut().poll(cx).map(|()| Some(Err(Failure::TIMED_OUT)))
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ALLOW, CONTENT_TYPE, HeaderValue,
+    UPGRADE,
 };
 use http::{HeaderMap, Method as Verb, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -18,6 +19,7 @@ use super::failure::Failure;
 use super::identity::Peer;
 use super::json::{Types, definitions};
 use super::methods::{Handler, METHODS, Method};
+use super::websocket::{self, WebSocketCall};
 use super::{Api, gateway, grpc, probes, unary};
 use crate::types::etcd_records::Alarm;
 
@@ -42,6 +44,9 @@ pub(super) struct Routes {
 
 impl Routes {
     pub(super) fn new(api: Arc<Api>) -> Self {
+        for method in METHODS.iter().filter(|method| method.name.starts_with("etcdserverpb.")) {
+            api.metrics.expect_grpc_calls(method.name, matches!(method.handler, Handler::Unary(_)));
+        }
         let definitions = definitions();
         let by_path = METHODS.iter().flat_map(|method| {
             let types = Types::of(&definitions, method.name);
@@ -62,7 +67,7 @@ impl Routes {
             .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
         if let (Some(_), Some(keyring)) = (self.api.trusted, &self.api.keyring)
             && !keyring.has_users()
-            && request.method() == Verb::POST
+            && (request.method() == Verb::POST || request.headers().contains_key(UPGRADE))
         {
             // Wait for the root user. An earlier change to users would prevent its bootstrap.
             if timeout(self.api.timeout, keyring.first_user()).await.is_err() {
@@ -95,7 +100,7 @@ impl Routes {
         method.refusal(&self.api, context).or_else(|| is_corrupt().then_some(Failure::CORRUPT))
     }
 
-    async fn serve_http(&self, peer: &Peer, request: Request<Incoming>) -> Response<Body> {
+    async fn serve_http(&self, peer: &Peer, mut request: Request<Incoming>) -> Response<Body> {
         let path = request.uri().path();
         let path = match path.strip_prefix("/v3beta/") {
             Some(rest) => format!("/v3/{rest}"),
@@ -104,7 +109,7 @@ impl Routes {
         if request.method() == Verb::OPTIONS {
             return preflight();
         }
-        if !path.starts_with("/v3/") {
+        if !path.starts_with("/v3/") || self.api.mode.refuses_json {
             return match request.method() {
                 &Verb::GET | &Verb::HEAD => {
                     probes::get(&self.api, &path, request.uri().query()).await
@@ -115,6 +120,17 @@ impl Routes {
         let Some((method, types)) = self.by_path.get(&path[..]) else {
             return gateway::not_found();
         };
+        if let Some(accepted) = websocket::handshake(&mut request) {
+            let context = self.context(method, request.headers(), peer);
+            if let Some(failure) = self.refusal(method, &context) {
+                self.api.note_unauthenticated(peer, &failure);
+                return gateway::refuse(&failure);
+            }
+            let (upgrade, types) = (hyper::upgrade::on(request), types.clone());
+            let call = WebSocketCall { upgrade, context, handler: method.handler, types };
+            *peer.websocket.lock() = Some(Box::new(call));
+            return accepted;
+        }
         if request.method() != Verb::POST {
             let failure = Failure::new(Code::Unimplemented, "Method Not Allowed");
             let mut response = gateway::refuse_as(StatusCode::METHOD_NOT_ALLOWED, &failure);
@@ -167,10 +183,13 @@ impl Routes {
         let deadline = headers.get("grpc-timeout");
         let deadline = deadline.and_then(|value| parse_timeout(value.to_str().ok()?));
         let default = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
+        let within = deadline.unwrap_or(default).min(DEADLINE_MAX);
         Context {
-            caller: self.api.caller(headers, peer, method.needs_no_user()),
+            caller: self.api.caller(headers, peer, method),
             remote: peer.remote,
-            within: deadline.unwrap_or(default).min(DEADLINE_MAX),
+            within,
+            overall: if deadline.is_none() && method.is_long() { DEADLINE_MAX } else { within },
+            responses: peer.progress.tracker(),
             needs_leader: LEADER_HEADERS
                 .iter()
                 .any(|name| headers.get(*name).is_some_and(|value| value == "true")),

@@ -18,7 +18,9 @@ use super::coalescing::CoalescingStream;
 use super::http2::Http2Filter;
 use super::identity::Peer;
 use super::routes::Routes;
-use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protocol, SetupError};
+use crate::net::listener::{
+    Connection, ConnectionLimits, PlainConnection, Protocol, SetupError, StopSignal,
+};
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::telemetry::NodeMetrics;
 
@@ -29,10 +31,10 @@ const STREAM_WINDOW_BYTES: u32 = 2 * 1_024 * 1_024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
 /// The maximum size of a request's headers.
 const HEADERS_BYTES_MAX: u32 = 16 * 1_024;
-/// The idle time before a keepalive ping, and the timeout for its acknowledgement.
+/// The default idle time before a keepalive ping, and the timeout for its acknowledgement.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(20));
-/// How long a connection may take to send the head of a request over HTTP/1.1.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a WebSocket may take to send its last message when the node stops.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long an unauthenticated connection may drain after its graceful shutdown has begun.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -78,35 +80,13 @@ struct EtcdProtocol {
     metrics: NodeMetrics,
 }
 
-impl Protocol for EtcdProtocol {
-    fn name(&self) -> &'static str {
-        "etcd"
-    }
-
-    async fn serve(&self, connection: Connection) {
-        let Connection { stream, remote, slot, mut stop, .. } = connection;
-        let routes = Arc::clone(&self.routes);
-        let peer = Arc::new(Peer::new(remote, slot, &stream));
-        self.api.admit_certified(&peer);
-        let client = Arc::clone(&peer);
-        let service = service_fn(move |request: Request<Incoming>| {
-            let (routes, peer) = (Arc::clone(&routes), Arc::clone(&peer));
-            async move { Ok::<_, Infallible>(routes.serve(&peer, request).await) }
-        });
+impl EtcdProtocol {
+    fn builder(&self) -> auto::Builder<TokioExecutor> {
         let streams_max = self.api.config.streams_max;
-        let hint = match stream {
-            Stream::Plain(_) => {
-                "; if the client uses https://, the cause is that this listener has no TLS"
-            }
-            _ => "",
-        };
-        let stream = stream.counted(self.metrics.etcd_traffic());
-        let api = Arc::clone(&self.api);
-        let on_error =
-            move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
-        let stream = Http2Filter::new(stream, on_error);
+        let (idle, unacknowledged) = self.api.mode.keepalive.unwrap_or(KEEPALIVE);
         let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+        // This timeout would also close a pooled connection between two requests.
+        builder.http1().header_read_timeout(None);
         builder
             .http2()
             .timer(TokioTimer::new())
@@ -116,17 +96,41 @@ impl Protocol for EtcdProtocol {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
-            .keep_alive_interval(KEEPALIVE.0)
-            .keep_alive_timeout(KEEPALIVE.1);
-        let mut requests =
-            pin!(builder.serve_connection(TokioIo::new(CoalescingStream::new(stream)), service));
+            .keep_alive_interval((!idle.min(unacknowledged).is_zero()).then_some(idle))
+            .keep_alive_timeout(unacknowledged);
+        builder
+    }
+
+    async fn serve_http(&self, stream: Stream, peer: &Arc<Peer>, stop: &mut StopSignal) {
+        let (routes, client, remote) = (Arc::clone(&self.routes), Arc::clone(peer), peer.remote);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (routes, peer) = (Arc::clone(&routes), Arc::clone(&client));
+            async move { Ok::<_, Infallible>(routes.serve(&peer, request).await) }
+        });
+        let hint = match peer.has_tls {
+            false => "; if the client uses https://, the cause is that this listener has no TLS",
+            true => "",
+        };
+        let (count, client) = (self.metrics.etcd_traffic(), Arc::clone(peer));
+        let stream = stream.counted(Box::new(move |received_bytes, sent_bytes| {
+            count(received_bytes, sent_bytes);
+            if sent_bytes > 0 {
+                client.progress.note_sent();
+            }
+        }));
+        let api = Arc::clone(&self.api);
+        let on_error =
+            move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
+        let stream = TokioIo::new(CoalescingStream::new(Http2Filter::new(stream, on_error)));
+        let builder = self.builder();
+        let mut requests = pin!(builder.serve_connection_with_upgrades(stream, service));
         let ended = tokio::select! {
             ended = requests.as_mut() => ended,
             () = stop.requested() => {
                 requests.as_mut().graceful_shutdown();
                 requests.await
             }
-            () = client.authentication_timeout() => {
+            () = peer.authentication_timeout(), if self.api.trusted.is_none() => {
                 requests.as_mut().graceful_shutdown();
                 timeout(DRAIN_TIMEOUT, requests).await.unwrap_or(Ok(()))
             }
@@ -136,6 +140,39 @@ impl Protocol for EtcdProtocol {
                 self.api.note_protocol_error(remote, &format_args!("{error}{hint}"));
             }
             tracing::debug!(%remote, %error, "an etcd client connection closed with an error");
+        }
+    }
+
+    /// Serves the WebSocket to which the connection was upgraded, if any.
+    async fn serve_websocket(&self, peer: &Peer, stop: &mut StopSignal) {
+        let Some(call) = peer.websocket.lock().take() else { return };
+        let mut call = Box::pin(call.serve(Arc::clone(&self.api)));
+        tokio::select! {
+            () = &mut call => {}
+            () = stop.requested() => timeout(CLOSE_TIMEOUT, call).await.unwrap_or(()),
+            () = peer.authentication_timeout(), if self.api.trusted.is_none() => {}
+        }
+    }
+}
+
+impl Protocol for EtcdProtocol {
+    fn name(&self) -> &'static str {
+        "etcd"
+    }
+
+    async fn serve(&self, connection: Connection) {
+        let Connection { stream, remote, slot, mut stop, .. } = connection;
+        let peer = Arc::new(Peer::new(remote, slot, &stream));
+        self.api.admit_trusted(&peer);
+        let served = Box::pin(async {
+            self.serve_http(stream, &peer, &mut stop).await;
+            self.serve_websocket(&peer, &mut stop).await;
+        });
+        tokio::select! {
+            () = served => {}
+            () = peer.progress.stalled(|| self.api.buffered_responses.available_permits() == 0) => {
+                tracing::warn!(%remote, "disconnected an etcd client that stopped reading a large response");
+            }
         }
     }
 

@@ -57,13 +57,12 @@ async fn call(
     request: Request<Incoming>,
 ) -> Result<Framed, Failure> {
     let is_gzip = request.headers().get("grpc-encoding").is_some_and(|name| name == "gzip");
-    let mut body = api.request_budget.limit(request.into_body());
+    let mut body = api.limit_body(request.into_body(), &context);
     let message = read(&mut body, api.message_bytes_max(&context), is_gzip).await?;
     if context.needs_leader && !api.service.has_leader() {
         return Err(Failure::NO_LEADER);
     }
-    let within = context.within;
-    let response = timeout(within, handler(api, context, message)).await;
+    let response = timeout(context.overall, handler(api, context, message)).await;
     response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN))
 }
 

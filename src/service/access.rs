@@ -78,7 +78,7 @@ impl Session {
                 // Authorize first, because hashing is expensive.
                 self.check_permission(action)?;
                 check_password_length(password)?;
-                let operation = seal_password(keyring, password, self.backend.follows_etcd).await;
+                let operation = seal_password(keyring, password, self.backend.bcrypt_cost).await;
                 let response = self.change(*request_id, operation, action, deadline).await?;
                 Ok(AccessResponse::Changed(response))
             }
@@ -197,22 +197,20 @@ fn check_password_length(new: &NewPassword) -> Result<(), RequestError> {
 async fn seal_password(
     keyring: &Arc<Keyring>,
     new: &NewPassword,
-    follows_etcd: bool,
+    bcrypt_cost: Option<u32>,
 ) -> AccessOperation {
     let NewPassword { user, password, adds_user } = new.clone();
     let keyring = Arc::clone(keyring);
     blocking(move || {
         let random = &mut entropy::source();
         // `etcdutl snapshot restore` keeps only bcrypt hashes.
-        let password =
-            password.map(|password| match follows_etcd && password.len() <= BCRYPT_BYTES_MAX {
-                true => keyring.seal_hash(
-                    &user,
-                    &crate::auth::SecretKey::new(bcrypt_hash(password.as_bytes(), entropy::draw())),
-                    random,
-                ),
-                false => keyring.seal_password(&user, &password, random),
-            });
+        let password = password.map(|password| match bcrypt_cost {
+            Some(cost) if password.len() <= BCRYPT_BYTES_MAX => {
+                let hash = bcrypt_hash(password.as_bytes(), cost, entropy::draw());
+                keyring.seal_hash(&user, &crate::auth::SecretKey::new(hash), random)
+            }
+            _ => keyring.seal_password(&user, &password, random),
+        });
         AccessOperation::SetPassword { user, password, adds_user }
     })
     .await

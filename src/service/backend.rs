@@ -11,6 +11,7 @@ use crate::actors::watch::WatchHub;
 use crate::actors::{
     AuthHandle, Health, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
 };
+use crate::auth::password::BCRYPT_COST;
 use crate::budget::Budget;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
@@ -31,9 +32,9 @@ pub struct Backend {
     /// Where the console is served, `SCHEME://HOST:PORT`.
     pub(super) console: Option<String>,
     pub(super) trusts_network: bool,
-    /// Whether the node runs as `chainfire etcd`.
-    pub(super) follows_etcd: bool,
     pub(super) directories: Option<Directories>,
+    /// Under `chainfire etcd`, passwords are hashed with bcrypt at this cost.
+    pub(super) bcrypt_cost: Option<u32>,
     /// Owns the tasks that requests spawn.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
@@ -70,11 +71,11 @@ impl Backend {
             health: handles.health.clone(),
             console,
             trusts_network: etcd_mode.is_some_and(|mode| mode.trusts_network),
-            follows_etcd: etcd_mode.is_some(),
             directories: etcd_mode.and_then(|mode| {
                 let wal = mode.wal_dir.as_ref().and_then(absolute);
                 Some(Directories { data: absolute(&config.data_dir)?, wal })
             }),
+            bcrypt_cost: etcd_mode.map(|mode| mode.bcrypt_cost.unwrap_or(BCRYPT_COST)),
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Budget::new(LONG_READ_BYTES_MAX),

@@ -135,6 +135,14 @@ pub fn address_of(url: &str) -> Option<String> {
     host.chars().all(is_allowed).then_some(format!("{host}:{}", port.parse::<u16>().ok()?))
 }
 
+/// Returns a URL as etcd stores it: trimmed, and with its scheme in lower case.
+pub fn normalized(url: &str) -> String {
+    match url.trim().split_once("://") {
+        Some((scheme, rest)) => format!("{}://{rest}", scheme.to_ascii_lowercase()),
+        None => url.to_owned(),
+    }
+}
+
 impl ClusterId {
     /// Returns the 64 bits that etcd's clients see.
     #[doc(hidden)]

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::access::Grants;
 use crate::auth::password;
-use crate::auth::{CERTIFICATE_ID, NODE_KEY_ID, TRUSTED_ID};
+use crate::auth::{CERTIFICATE_ID, JWT_ID, NODE_KEY_ID, TRUSTED_ID};
 use crate::types::access::{KeyLimits, Password};
 use crate::types::{AccessKey, AccessTables, Principal, User};
 
@@ -69,7 +69,7 @@ impl AuthView {
     }
 
     /// Returns whether a credential is active and still belongs to `principal`. The access key of
-    /// joining nodes is always active, and a certificate is active while its user is.
+    /// joining nodes is always active, and a certificate or JWT is active while its user is.
     pub fn is_active(&self, id: &str, principal: &Principal) -> bool {
         if id == NODE_KEY_ID {
             return principal.is_joining_node();
@@ -80,7 +80,7 @@ impl AuthView {
         if id.starts_with(TRUSTED_ID) {
             return !self.tables.is_etcd_auth_enabled();
         }
-        if id == CERTIFICATE_ID {
+        if id == CERTIFICATE_ID || id == JWT_ID {
             return self.is_active_user(&principal.0);
         }
         self.active_key(id).is_some_and(|(_, user)| user.name == principal.0)

@@ -27,8 +27,8 @@ use readers::ReaderPin;
 
 /// How often the actor checks the disk space.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often the actor compacts while there is enough space.
-const COMPACT_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the actor samples the revision.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of one proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,6 +51,8 @@ pub struct CompactionArgs {
     pub hub: WatchHub,
     /// How much history to retain.
     pub config: HistoryConfig,
+    /// How often to compact while there is enough space. With `None`, it is at every sample.
+    pub interval: Option<Duration>,
 }
 
 /// The state of the compaction actor.
@@ -60,7 +62,8 @@ pub struct CompactionActor {
     readers: ReaderPin,
     myself: Myself<CompactionMessage>,
     is_compacting: bool,
-    due: Instant,
+    sample_due: Instant,
+    compaction_due: Instant,
 }
 
 impl ChildActor for CompactionActor {
@@ -74,11 +77,12 @@ impl ChildActor for CompactionActor {
         myself.every("timer", TICK_INTERVAL, || CompactionMessage::Tick);
         Ok(Self {
             readers: ReaderPin::new(&args.raft),
+            compaction_due: Instant::now() + args.interval.unwrap_or_default(),
             args,
             timeline: Timeline::default(),
             myself,
             is_compacting: false,
-            due: Instant::now(),
+            sample_due: Instant::now(),
         })
     }
 
@@ -119,13 +123,18 @@ fn on_tick(state: &mut CompactionActor) {
 /// Returns the revision that the settings allow compacting at, if this node is the leader and a
 /// periodic compaction is due.
 fn by_settings(state: &mut CompactionActor) -> Option<u64> {
-    let CompactionArgs { raft, hub, config, .. } = &state.args;
-    if Instant::now() < state.due {
+    let CompactionArgs { raft, hub, config, interval } = &state.args;
+    let now = Instant::now();
+    if now < state.sample_due {
         return None;
     }
-    state.due = Instant::now() + COMPACT_INTERVAL;
+    state.sample_due = now + SAMPLE_INTERVAL;
     let (now_ms, revision) = (raft.replicated_time_ms(), raft.applied_revision());
     state.timeline.note(now_ms, revision, config.keep_s.saturating_mul(1_000));
+    if now < state.compaction_due {
+        return None;
+    }
+    state.compaction_due = now + interval.unwrap_or_default();
     let compact_revision = raft.compact_revision();
     let unwatched = CompactionInput { now_ms, revision, compact_revision, watched_from: None };
     // Try without the watches first. There is usually nothing to compact, and `behind` has to visit

@@ -104,7 +104,8 @@ pub(super) static CHILDREN: &[Child] = &[
         mailbox: None,
         start: |Node { args, handles }, tasks, supervisor| {
             let (raft, hub, config) = (handles.raft, handles.watches, args.history_config);
-            spawn::<CompactionActor>(CompactionArgs { raft, hub, config }, tasks, supervisor)
+            let args = CompactionArgs { raft, hub, config, interval: args.compaction_interval };
+            spawn::<CompactionActor>(args, tasks, supervisor)
         },
         #[cfg(test)]
         panic: |actor| {

@@ -6,16 +6,26 @@ use std::time::Duration;
 
 use super::auto_tls::SelfSigned;
 use super::sources::FlagValues;
-use super::urls::{listeners, urls};
+use super::urls::{PEER_PORT, listeners, urls};
 use super::{FlagError, members, tls};
 use crate::config::{DEFAULT_NAME, ETCD_PORT, EtcdMode, ListenUrl, NodeConfig, OptionalListener};
+use crate::etcd::jwt;
 use crate::storage::directory::{is_initialized, log_link};
 use crate::storage::names::LOG;
 use crate::types::etcd_records::address_of;
 use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
-/// etcd's port for peers.
-const PEER_PORT: u16 = 2380;
+/// etcd's defaults for `--grpc-keepalive-interval` and `--grpc-keepalive-timeout`.
+const KEEPALIVE: (Duration, Duration) = (Duration::from_hours(2), Duration::from_secs(20));
+/// Keeps the deadline of a ping from overflowing.
+const KEEPALIVE_MAX: Duration = Duration::from_hours(365 * 24);
+/// etcd's maximum for `--election-timeout`.
+const ELECTION_MS_MAX: u64 = 50_000;
+/// How often etcd compacts in revision mode.
+const REVISION_INTERVAL: Duration = Duration::from_mins(5);
+/// In periodic mode, etcd compacts once in each retention period, but at least this often.
+const PERIODIC_INTERVAL_MAX: Duration = Duration::from_hours(1);
+
 /// The configuration of the node, and what must be done before it starts.
 #[derive(Debug)]
 pub(super) struct Plan {
@@ -44,6 +54,7 @@ pub(super) fn plan(given: &FlagValues) -> Result<Plan, FlagError> {
     }
     plan.set_listeners(given)?;
     plan.set_limits(given)?;
+    plan.set_times(given)?;
     plan.set_history(given)?;
     if let Some(level) = given.text("log-level") {
         plan.config.log = Some(log_filter(level)?);
@@ -53,6 +64,9 @@ pub(super) fn plan(given: &FlagValues) -> Result<Plan, FlagError> {
     let wal_dir = wal_dir(given, &plan.config)?;
     plan.config.etcd_mode.get_or_insert_default().wal_dir = wal_dir;
     plan.warn_of_trust();
+    if given.is_set("enable-v2").unwrap_or(false) {
+        plan.notes.push("--enable-v2: as in etcd 3.6, the v2 API is not served".to_owned());
+    }
     plan.config.validate()?;
     Ok(plan)
 }
@@ -78,9 +92,15 @@ impl Plan {
             origins: unless_all("cors"),
             hosts: unless_all("host-whitelist"),
             forces_new_cluster: given.is_set("force-new-cluster")?,
-            forces_removals: given.text("strict-reconfig-check").is_some()
-                && !given.is_set("strict-reconfig-check")?,
+            forces_removals: given.is_off("strict-reconfig-check")?,
             learners_max: given.number("max-learners")?.unwrap_or(1) as usize,
+            limits_learners: given.number("max-learners")?.is_some(),
+            refuses_json: given.is_off("enable-grpc-gateway")?,
+            // As in etcd, a cost that bcrypt does not have selects the default.
+            bcrypt_cost: given
+                .number("bcrypt-cost")?
+                .filter(|it| (4..=31).contains(it))
+                .map(|it| it as u32),
             ..EtcdMode::default()
         };
         self.self_signed = tls::configure(given, config, &mut mode)?;
@@ -125,29 +145,51 @@ impl Plan {
         }
     }
 
-    /// Accepts `jwt` without using its keys. Operators choose JWT so that every member accepts a
-    /// token, which is already true of Chainfire's tokens.
     fn set_tokens(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (flag, options) = ("auth-token", given.list("auth-token"));
-        let option = |name| options.iter().find_map(|it| it.strip_prefix(name));
+        let option = |name| {
+            options.iter().find_map(|it| it.strip_prefix(name)).filter(|value| !value.is_empty())
+        };
         match options.first().copied().unwrap_or("simple") {
             "simple" => return Ok(()),
-            "jwt" if option("priv-key=").is_some() => {}
-            "jwt" => {
-                return Err(FlagError::invalid(
-                    flag,
-                    "tokens of another issuer are not supported; log in with a password or a certificate",
-                ));
-            }
+            "jwt" => {}
             _ => return Err(FlagError::invalid(flag, "expected simple or jwt")),
         }
         let ttl = crate::input::duration(option("ttl=").unwrap_or("5m"))
             .map_err(|error| FlagError::invalid(flag, error))?;
         self.config.etcd_api.token_ttl_s = ttl.as_secs().clamp(1, u32::MAX.into());
-        self.notes.push(
-            "--auth-token: the JWT keys are not used; tokens are signed with the cluster key"
-                .to_owned(),
-        );
+        let (method, private) = (option("sign-method=").unwrap_or_default(), option("priv-key="));
+        match jwt::load_key(method, option("pub-key="), private) {
+            Ok(key) => self.config.etcd_mode.get_or_insert_default().jwt = Some(key),
+            // Release 0.4 started with these options, and logins do not need the key.
+            Err(error) if private.is_some() => {
+                self.notes.push(format!("--{flag}: {error}; JWTs are refused, but logins work"));
+            }
+            Err(error) => return Err(FlagError::invalid(flag, error)),
+        }
+        Ok(())
+    }
+
+    /// Sets the times that a client can observe.
+    fn set_times(&mut self, given: &FlagValues) -> Result<(), FlagError> {
+        let (config, defaults) = (&mut self.config, NodeConfig::default());
+        let mode = config.etcd_mode.get_or_insert_default();
+        let time = |flag| given.duration(flag, Duration::from_nanos);
+        mode.keepalive = Some((
+            time("grpc-keepalive-interval")?.unwrap_or(KEEPALIVE.0).min(KEEPALIVE_MAX),
+            time("grpc-keepalive-timeout")?.unwrap_or(KEEPALIVE.1).min(KEEPALIVE_MAX),
+        ));
+        // etcd derives the shortest lease and the timeout of a request from its election timeout.
+        let election_ms = given.number("election-timeout")?.unwrap_or(0).min(ELECTION_MS_MAX);
+        mode.lease_ttl_min_s = (election_ms * 3 / 2).div_ceil(1_000).cast_signed();
+        let timeout_ms = &mut config.http.request_timeout_ms;
+        if *timeout_ms == defaults.http.request_timeout_ms {
+            *timeout_ms = (5_000 + 2 * election_ms).max(*timeout_ms);
+        }
+        // etcd serves serializable reads however long it has had no leader.
+        if config.limits.stale_reads_max_ms == defaults.limits.stale_reads_max_ms {
+            config.limits.stale_reads_max_ms = 0;
+        }
         Ok(())
     }
 
@@ -197,7 +239,18 @@ impl Plan {
                 let time = given.duration(retention, hours)?.filter(|time| !time.is_zero());
                 time.map(|time| (time.as_secs().max(1), 1))
             }
-            "revision" => given.number(retention)?.map(|revisions| (0, revisions)),
+            "revision" => {
+                match (given.number(retention), given.duration(retention, Duration::from_nanos)) {
+                    // etcd keeps one revision for each nanosecond, which no store reaches.
+                    (Err(_), Ok(_)) => {
+                        self.notes.push(format!(
+                            "--{retention} is a time in revision mode, so nothing is compacted"
+                        ));
+                        None
+                    }
+                    (revisions, _) => revisions?.map(|revisions| (0, revisions)),
+                }
+            }
             _ => {
                 return Err(FlagError::invalid(
                     "auto-compaction-mode",
@@ -205,6 +258,11 @@ impl Plan {
                 ));
             }
         };
+        self.config.etcd_mode.get_or_insert_default().compaction_interval =
+            kept.map(|(keep_s, _)| match keep_s {
+                0 => REVISION_INTERVAL,
+                _ => Duration::from_secs(keep_s).min(PERIODIC_INTERVAL_MAX),
+            });
         history.compact = kept.is_some();
         (history.keep_s, history.keep_revisions) =
             kept.unwrap_or((history.keep_s, history.keep_revisions));

@@ -53,7 +53,12 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("tls-max-version", "VERSION", "The same, for clients [TLS1.3]"),
     ("cors", "ORIGINS", "Web pages that may use the API [*, with a token]"),
     ("host-whitelist", "HOSTS", "Allowed Host headers without TLS [*]"),
-    ("auth-token", "OPTIONS", "simple or jwt; of jwt's options, only ttl is used"),
+    ("auth-token", "OPTIONS", "simple, or jwt with sign-method, pub-key, priv-key and ttl"),
+    ("bcrypt-cost", "N", "The cost of new password hashes [10]"),
+    ("enable-grpc-gateway", "", "Serve the JSON API [true]"),
+    ("grpc-keepalive-interval", "TIME", "Ping a client that is silent for this long [2h]"),
+    ("grpc-keepalive-timeout", "TIME", "Disconnect it if it does not respond [20s]"),
+    ("election-timeout", "MS", "Sets only the shortest lease and the request timeout"),
     ("quota-backend-bytes", "N", "Refuse writes above this size [8 GiB]"),
     ("max-request-bytes", "N", "The largest request, up to 10 MiB [1.5 MiB]"),
     ("max-txn-ops", "N", "Operations in a transaction [128]"),
@@ -70,22 +75,22 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("cluster-key", "FILE", "Chainfire's cluster key file"),
     ("archive", "URL", "Back up continuously to s3://BUCKET/PREFIX or file:///DIR"),
     ("chainfire-config", "FILE", "A TOML file with further Chainfire settings"),
-    ("max-learners", "N", "Used only to read etcd's log in a takeover [1]"),
+    ("max-learners", "N", "Refuse to add more learners [no limit]"),
     ("check", "", "Test the takeover of this etcd member, running or stopped"),
     ("version", "", "Print the version"),
     ("help", "", "Print this help"),
 ];
 
 const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-batch-limit \
-    backend-bbolt-freelist-type bcrypt-cost bootstrap-defrag-threshold-megabytes client-cert-file \
+    backend-bbolt-freelist-type bootstrap-defrag-threshold-megabytes client-cert-file \
     client-key-file compact-hash-check-enabled compact-hash-check-time compaction-batch-limit \
     compaction-sleep-interval corrupt-check-time debug discovery-dial-timeout discovery-fallback \
     discovery-keepalive-time discovery-keepalive-timeout discovery-request-timeout \
     distributed-tracing-address distributed-tracing-instance-id distributed-tracing-sampling-rate \
-    distributed-tracing-service-name downgrade-check-time election-timeout \
-    enable-distributed-tracing enable-grpc-gateway enable-lease-checkpoint \
+    distributed-tracing-service-name downgrade-check-time \
+    enable-distributed-tracing enable-lease-checkpoint \
     enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 enable-v2v3 \
-    feature-gates grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout \
+    feature-gates grpc-keepalive-min-time \
     heartbeat-interval memory-mlock initial-corrupt-check initial-election-tick-advance \
     log-output log-package-levels log-rotation-config-json logger \
     max-snapshots max-wals metrics next-cluster-version-compatible \
@@ -99,9 +104,14 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-srv-name \
     discovery-proxy discovery-cert discovery-key discovery-cacert discovery-user discovery-password";
 
-/// Flags that Chainfire 0.3 ignored, with any value or none. An invalid value is only a warning.
-pub(super) const LENIENT: [&str; 7] = [
+/// Flags that an earlier release ignored, with any value or none. An invalid value is a warning.
+pub(super) const LENIENT: [&str; 12] = [
+    "bcrypt-cost",
+    "election-timeout",
+    "enable-grpc-gateway",
     "enable-log-rotation",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
     "initial-cluster-token",
     "log-outputs",
     "max-learners",

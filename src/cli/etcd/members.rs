@@ -8,14 +8,14 @@ use std::path::PathBuf;
 use super::FlagError;
 use super::flags::DISCOVERY;
 use super::sources::FlagValues;
-use super::urls::{address, urls};
+use super::urls::{PEER_PORT, address, urls};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::cli::peer_url::{DEFAULT_TOKEN, is_among};
 use crate::cli::shell::quoted;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::storage::directory::takeover::{comes_from_etcd, has_etcd_data};
 use crate::storage::directory::{holds_data, is_initialized};
-use crate::types::etcd_records::is_plain;
+use crate::types::etcd_records::{is_plain, normalized};
 
 const LIST: &str = "initial-cluster";
 const ADVERTISED: &str = "initial-advertise-peer-urls";
@@ -26,7 +26,7 @@ const INSIDE_ETCDS: &str = "chainfire";
 /// One item of `--initial-cluster`. A member may have several.
 struct Listed<'a> {
     name: &'a str,
-    url: &'a str,
+    url: String,
     address: String,
 }
 
@@ -41,8 +41,7 @@ pub(super) fn configure(given: &FlagValues, config: &mut NodeConfig) -> Result<(
         listed.iter().rev().map(|it| (it.name.to_owned(), it.address.clone())).collect();
     let mut own_urls = urls(given, ADVERTISED)?;
     if own_urls.is_empty() {
-        own_urls
-            .extend(listed.iter().filter(|it| it.name == config.name).map(|it| it.url.to_owned()));
+        own_urls.extend(listed.iter().filter(|it| it.name == config.name).map(|it| it.url.clone()));
     }
     let advertised: Vec<_> = own_urls.iter().flat_map(|url| address(ADVERTISED, url)).collect();
     let own = members
@@ -54,11 +53,17 @@ pub(super) fn configure(given: &FlagValues, config: &mut NodeConfig) -> Result<(
         return Err(FlagError::invalid(LIST, reason));
     }
     let own = own.or(advertised.first()).cloned().unwrap_or_else(|| reachable(config.listen_peer));
+    // Port 0 selects a new port at each start. A single member then advertises etcd's default.
+    let own = match own.strip_suffix(":0") {
+        Some(host) if members.len() <= 1 => format!("{host}:{PEER_PORT}"),
+        _ => own,
+    };
+    own_urls.retain(|url| !url.ends_with(":0"));
     (config.advertise_peer, config.advertise_client) = (Some(own.clone()), Some(own.clone()));
     members.insert(config.name.clone(), own);
     let mode = config.etcd_mode.get_or_insert_default();
     mode.peer_urls = own_urls;
-    mode.plain_peers.extend(listed.into_iter().filter(|it| is_plain(it.url)).map(|it| it.address));
+    mode.plain_peers.extend(listed.into_iter().filter(|it| is_plain(&it.url)).map(|it| it.address));
     let is_alone = members.len() == 1;
     refuse_outdated_etcd_data(config)?;
     let joins = match given.text("initial-cluster-state").unwrap_or("new") {
@@ -96,7 +101,7 @@ fn listed(given: &FlagValues) -> Result<Vec<Listed<'_>>, FlagError> {
     let items = given.list(LIST).into_iter().map(|item| {
         let malformed = || FlagError::invalid(LIST, format!("{item:?} is not NAME=URL"));
         let (name, url) = item.split_once('=').ok_or_else(malformed)?;
-        Ok(Listed { name, url, address: address(LIST, url)? })
+        Ok(Listed { name, url: normalized(url), address: address(LIST, url)? })
     });
     items.collect()
 }

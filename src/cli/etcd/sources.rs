@@ -5,7 +5,7 @@ mod yaml;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
-use std::io;
+use std::io::Read as _;
 use std::time::Duration;
 
 use yaml_rust2::Yaml;
@@ -26,6 +26,14 @@ const APPLIED_WITH_FILE: [&str; 8] = [
     "version",
     "help",
     "h",
+];
+
+/// The nested mappings of a configuration file, and the prefixes of their flags.
+const SECTIONS: [(&str, &str); 4] = [
+    ("client-transport-security", ""),
+    ("peer-transport-security", "peer-"),
+    ("socket-options", "socket-"),
+    ("discovery-config", "discovery-"),
 ];
 
 /// The values of the flags, merged from all sources.
@@ -154,12 +162,17 @@ impl FlagValues {
     }
 
     fn read_file(&mut self, path: &str) -> Result<(), String> {
-        let file = File::open(path).map(|file| Bounded::new(file, FILE_BYTES_MAX));
-        self.read_yaml(&file.and_then(io::read_to_string).map_err(|error| error.to_string())?)
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| Bounded::new(file, FILE_BYTES_MAX).read_to_end(&mut bytes))
+            .map_err(|error| error.to_string())?;
+        self.read_yaml(&yaml::decode(bytes).ok_or("the file is neither UTF-8 nor UTF-16")?)
     }
 
     fn read_yaml(&mut self, text: &str) -> Result<(), String> {
-        match &yaml::load(text.trim_start_matches('\u{feff}'))?[..] {
+        let mut documents = yaml::load(text.trim_start_matches('\u{feff}'))?;
+        documents.retain(|document| !document.is_null());
+        match &documents[..] {
             [] => Ok(()),
             [document] => self.read_mapping("", document),
             _ => Err("the file has several YAML documents".to_owned()),
@@ -170,23 +183,26 @@ impl FlagValues {
         if mapping.is_null() {
             return Ok(());
         }
+        let section = |key: &str| SECTIONS.iter().find(|it| it.0 == key).map(|it| it.1);
+        let treatment_of = |key: &str| treatment(without_experimental(&format!("{prefix}{key}")));
         for (key, value) in mapping.as_hash().ok_or("expected a mapping of flags to values")? {
-            match key.as_str().ok_or("a key is not a string")? {
-                "client-transport-security" => self.read_mapping("", value)?,
-                "peer-transport-security" => self.read_mapping("peer-", value)?,
+            // Go matches keys regardless of case.
+            let key = key.as_str().ok_or("a key is not a string")?.to_lowercase();
+            let meant = key.replace('_', "-");
+            if let Some(inner) =
+                section(&key).or((prefix == "discovery-" && key == "client").then_some(prefix))
+            {
+                self.read_mapping(inner, value)?;
+            } else if meant != key && (treatment_of(&meant).is_some() || section(&meant).is_some())
+            {
                 // Ignoring a misspelled key is unsafe: it may be a security setting or the data
                 // directory.
-                key if key.contains('_')
-                    && treatment(without_experimental(&key.replace('_', "-"))).is_some() =>
-                {
-                    return Err(format!("unknown key {key}; write {}", key.replace('_', "-")));
-                }
-                key => {
-                    let value = scalar(value).ok_or_else(|| {
-                        format!("the value of {} is a mapping", key.escape_debug())
-                    })?;
-                    self.set_if_known(&format!("{prefix}{key}"), value, &format!("key {key}"));
-                }
+                return Err(format!("unknown key {key}; write {meant}"));
+            } else {
+                let is_unused = treatment_of(&key).is_none_or(|it| it == Treatment::Ignored);
+                let value = scalar(value).or(is_unused.then(String::new));
+                let value = value.ok_or_else(|| format!("the value of {key} is a mapping"))?;
+                self.set_if_known(&format!("{prefix}{key}"), value, &format!("key {key}"));
             }
         }
         Ok(())
@@ -196,9 +212,18 @@ impl FlagValues {
         self.values.retain(|_, value| !value.is_empty());
         for name in LENIENT {
             let error = match name {
-                "enable-log-rotation" | "strict-reconfig-check" => self.is_set(name).err(),
-                "max-learners" | "self-signed-cert-validity" => self.number(name).err(),
-                "warning-unary-request-duration" => self.duration(name, Duration::from_nanos).err(),
+                "enable-grpc-gateway" | "enable-log-rotation" | "strict-reconfig-check" => {
+                    self.is_set(name).err()
+                }
+                "bcrypt-cost"
+                | "election-timeout"
+                | "max-learners"
+                | "self-signed-cert-validity" => self.number(name).err(),
+                "grpc-keepalive-interval"
+                | "grpc-keepalive-timeout"
+                | "warning-unary-request-duration" => {
+                    self.duration(name, Duration::from_nanos).err()
+                }
                 _ => None,
             };
             if let Some(error) = error {
@@ -234,6 +259,11 @@ impl FlagValues {
         value.ok_or_else(|| FlagError::invalid(name, "expected true or false"))
     }
 
+    /// Returns whether a switch that is on by default was turned off.
+    pub(super) fn is_off(&self, name: &str) -> Result<bool, FlagError> {
+        Ok(self.text(name).is_some() && !self.is_set(name)?)
+    }
+
     /// Returns a duration. `of_number` gives the unit of a plain number.
     pub(super) fn duration(
         &self,
@@ -261,11 +291,11 @@ impl FlagValues {
     }
 }
 
-/// Reads a boolean as Go does.
+/// Reads a boolean as Go or YAML 1.1 does.
 fn boolean(text: &str) -> Option<bool> {
     match &text.to_lowercase()[..] {
-        "1" | "t" | "true" | "yes" | "on" => Some(true),
-        "0" | "f" | "false" | "no" => Some(false),
+        "1" | "t" | "true" | "y" | "yes" | "on" => Some(true),
+        "0" | "f" | "false" | "n" | "no" | "off" => Some(false),
         _ => None,
     }
 }

@@ -123,7 +123,7 @@ fn an_unusable_flag_is_an_error_that_names_it() {
 }
 
 #[test]
-fn flags_that_release_0_3_ignored_do_not_prevent_startup() {
+fn flags_that_an_earlier_release_ignored_do_not_prevent_startup() {
     for flag in super::flags::LENIENT {
         for value in ["", "=-1", " false", "=some"] {
             let config = planned(&format!("--{flag}{value} --name a"), &[]).expect(flag).config;

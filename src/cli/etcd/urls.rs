@@ -7,7 +7,10 @@ use super::FlagError;
 use super::sources::FlagValues;
 use crate::cli::peer_url;
 use crate::config::ListenUrl;
-use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits};
+use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits, normalized};
+
+/// etcd's port for peers.
+pub(super) const PEER_PORT: u16 = 2380;
 
 /// Returns the address at which a URL is reached.
 pub(super) fn address(flag: &str, url: &str) -> Result<String, FlagError> {
@@ -23,7 +26,7 @@ fn socket_path(flag: &str, url: &str) -> Option<PathBuf> {
 /// Returns the URLs of a flag.
 pub(super) fn urls(given: &FlagValues, flag: &str) -> Result<Vec<String>, FlagError> {
     let urls: Vec<_> =
-        given.list(flag).iter().map(|it| it.trim_end_matches('/').to_owned()).collect();
+        given.list(flag).iter().map(|it| normalized(it.trim_end_matches('/'))).collect();
     for url in urls.iter().filter(|url| socket_path(flag, url).is_none()) {
         address(flag, url)?;
     }

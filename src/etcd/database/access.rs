@@ -224,7 +224,11 @@ fn roles(tables: &AccessTables) -> BTreeMap<String, RoleRecord> {
 }
 
 pub(super) fn bcrypt_hash(password: &[u8]) -> String {
-    crate::auth::password::bcrypt_hash(password, entropy::draw())
+    crate::auth::password::bcrypt_hash(
+        password,
+        crate::auth::password::BCRYPT_COST,
+        entropy::draw(),
+    )
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tonic::Code;
 
 use crate::actors::SnapshotHandle;
@@ -21,7 +21,7 @@ use crate::runtime::blocking;
 
 /// The maximum number of concurrent conversions. Each takes a thread, and others wait.
 const CONVERSIONS_MAX: usize = 2;
-/// A conversion is aborted if its client reads nothing for this long.
+/// A conversion is aborted if its client reads nothing for this long, and no other can start.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the pieces that the conversion passes to the sender.
 const PIECE_BYTES: usize = 256 * 1_024;
@@ -44,6 +44,15 @@ impl PortableSnapshots {
         let authentication = Authentication::AsEnabled;
         let options = AccessOptions { authentication, cluster_key, root_password: None };
         Self { snapshots, options, scratch, conversions: Arc::new(Semaphore::new(CONVERSIONS_MAX)) }
+    }
+
+    async fn unread(&self) -> Failure {
+        loop {
+            sleep(UNREAD_TIMEOUT).await;
+            if self.conversions.available_permits() == 0 {
+                return Failure::new(Code::Aborted, "the snapshot was not read for a minute");
+            }
+        }
     }
 
     /// Converts the open snapshot with this digest. `send` receives each piece with the number of
@@ -71,9 +80,11 @@ impl PortableSnapshots {
         let sent = async move {
             while let Some((piece, left_bytes)) = received.recv().await {
                 self.snapshots.pace(piece.len()).await;
-                let unread =
-                    |_| Failure::new(Code::Aborted, "the snapshot was not read for a minute");
-                if !timeout(UNREAD_TIMEOUT, send(piece, left_bytes)).await.map_err(unread)?? {
+                let is_connected = tokio::select! {
+                    sent = send(piece, left_bytes) => sent?,
+                    failure = self.unread() => return Err(failure),
+                };
+                if !is_connected {
                     break;
                 }
             }

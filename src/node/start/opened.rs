@@ -220,6 +220,7 @@ impl Opened {
             consensus,
             raft_config: config.raft.clone(),
             history_config: config.history.clone(),
+            compaction_interval: config.etcd_mode.as_ref().and_then(|it| it.compaction_interval),
             snapshot_config: config.snapshot.clone(),
             incoming: self.storage.directory.incoming_path(),
             data_dir: self.storage.directory.path().to_owned(),

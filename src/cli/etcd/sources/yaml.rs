@@ -1,13 +1,15 @@
-//! Parses YAML within bounded memory and stack.
+//! Parses YAML as etcd does, within bounded memory and stack.
 //!
-//! The library's loader recurses into collections and copies what an alias refers to. So a small
-//! file could overflow the stack or expand to gigabytes. A first pass over the parser's events, which
-//! does neither, measures the document.
+//! The documents are built from the parser's events. The library's loader refuses a repeated key and
+//! does not merge `<<`. It also sets no limits, so a small file could overflow the stack or expand to
+//! gigabytes.
 
 use std::collections::HashMap;
 
 use yaml_rust2::parser::Parser;
-use yaml_rust2::{Event, Yaml, YamlLoader};
+use yaml_rust2::scanner::TScalarStyle;
+use yaml_rust2::yaml::Hash;
+use yaml_rust2::{Event, Yaml};
 
 /// The deepest nesting of collections. etcd's configuration has three levels.
 const DEPTH_MAX: usize = 32;
@@ -16,12 +18,67 @@ const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// The size that is charged for a node in addition to its text.
 const NODE_BYTES: usize = 16;
 
+/// Decodes UTF-8, or UTF-16 with a byte order mark.
+pub(super) fn decode(bytes: Vec<u8>) -> Option<String> {
+    let unit = match bytes[..] {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8(bytes).ok(),
+    };
+    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
+}
+
 /// Returns the documents in `text`, or a one-line error message.
 pub(super) fn load(text: &str) -> Result<Vec<Yaml>, String> {
     measure(text)?;
-    YamlLoader::load_from_str(text).map_err(|error| one_line(&error))
+    let (mut parser, mut anchors) = (Parser::new_from_str(text), HashMap::new());
+    // The anchor of each collection that is open, and where its items begin in `nodes`.
+    let (mut open, mut nodes) = (Vec::new(), Vec::new());
+    loop {
+        let (anchor, node) = match parser.next_token().map_err(|error| one_line(&error))?.0 {
+            Event::StreamEnd => return Ok(nodes),
+            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
+                open.push((anchor, nodes.len()));
+                continue;
+            }
+            end @ (Event::SequenceEnd | Event::MappingEnd) => {
+                let (anchor, first) = open.pop().unwrap_or_default();
+                let items = nodes.split_off(first);
+                (anchor, if end == Event::MappingEnd { mapping(items) } else { Yaml::Array(items) })
+            }
+            Event::Scalar(text, TScalarStyle::Plain, anchor, tag)
+                if tag.as_ref().is_none_or(|it| it.suffix != "str") =>
+            {
+                (anchor, Yaml::from_str(&text))
+            }
+            Event::Scalar(text, _, anchor, _) => (anchor, Yaml::String(text)),
+            Event::Alias(anchor) => (0, anchors.get(&anchor).cloned().unwrap_or(Yaml::BadValue)),
+            _ => continue,
+        };
+        if anchor > 0 {
+            anchors.insert(anchor, node.clone());
+        }
+        nodes.push(node);
+    }
 }
 
+/// Builds a mapping from alternating keys and values. The last value of a key counts.
+fn mapping(items: Vec<Yaml>) -> Yaml {
+    let (mut items, mut mapping) = (items.into_iter(), Hash::new());
+    while let (Some(key), Some(value)) = (items.next(), items.next()) {
+        match (key.as_str() == Some("<<"), value) {
+            (true, Yaml::Hash(merged)) => mapping.extend(merged),
+            (true, Yaml::Array(merged)) => {
+                mapping.extend(merged.into_iter().rev().filter_map(Yaml::into_hash).flatten());
+            }
+            (_, value) => drop(mapping.insert(key, value)),
+        }
+    }
+    Yaml::Hash(mapping)
+}
+
+/// Refuses a text that nests too deeply, or whose aliases expand too much.
 fn measure(text: &str) -> Result<(), String> {
     let mut parser = Parser::new_from_str(text);
     // The anchor and the size so far of each collection that is open.

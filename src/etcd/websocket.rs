@@ -1,0 +1,141 @@
+//! A JSON call over a WebSocket. Each response is one text message.
+//!
+//! The call runs in the task of its connection, after hyper has released the socket. It therefore
+//! keeps the connection's slot, and ends with the listener.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{SinkExt as _, StreamExt as _};
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use http::{HeaderValue, Request, Response};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::mpsc;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message};
+use tonic::body::Body;
+
+use super::context::Context;
+use super::json::Types;
+use super::methods::Handler;
+use super::request_body::SMALL_MESSAGE_BYTES;
+use super::{Api, gateway};
+
+/// The size of a socket's read buffer. Most clients send only a few short messages.
+const READ_BYTES: usize = 4 * 1_024;
+
+type Socket = WebSocketStream<TokioIo<Upgraded>>;
+
+/// A call whose handshake was accepted.
+pub(super) struct WebSocketCall {
+    pub(super) upgrade: OnUpgrade,
+    pub(super) context: Context,
+    pub(super) handler: Handler,
+    pub(super) types: Types,
+}
+
+/// Returns the response to a WebSocket handshake, or `None` for any other request.
+///
+/// A browser cannot set headers, so it sends its token as the subprotocols `Bearer, TOKEN`. Such a
+/// token is copied to the request's `Authorization`.
+pub(super) fn handshake(request: &mut Request<Incoming>) -> Option<Response<Body>> {
+    let mut response = create_response_with_body(request, Body::empty).ok()?;
+    let protocols = request.headers().get(SEC_WEBSOCKET_PROTOCOL).map(HeaderValue::as_bytes);
+    if let Some(token) = protocols.and_then(|it| it.strip_prefix(b"Bearer,")) {
+        let token = HeaderValue::from_bytes(token.trim_ascii()).ok()?;
+        request.headers_mut().insert(AUTHORIZATION, token);
+        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
+    }
+    Some(response)
+}
+
+impl WebSocketCall {
+    /// Serves the call until either side ends it.
+    pub(super) async fn serve(self, api: Arc<Api>) {
+        let Self { upgrade, context, handler, types } = self;
+        let Ok(upgraded) = upgrade.await else { return };
+        // The library buffers a whole message, so a large one is counted before it arrives.
+        let mut budget = api.limit_body((), &context);
+        let large_bytes = 2 * api.message_bytes_max(&context);
+        let is_large = matches!(handler, Handler::Unary(_)) && budget.take(large_bytes).is_ok();
+        let bytes_max = Some(if is_large { large_bytes } else { 2 * SMALL_MESSAGE_BYTES });
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BYTES)
+            .max_message_size(bytes_max)
+            .max_frame_size(bytes_max);
+        let mut socket =
+            Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+        let ((sender, mut received), decoder) = (mpsc::channel(1), types.clone());
+        let requests = stream::poll_fn(move |waker| received.poll_recv(waker))
+            .flat_map(move |json| stream::iter(decoder.read_all(json)));
+        let response = gateway::call(api, context, handler, &types, requests.boxed());
+        let frames = stream::once(response).flat_map(|response| frames(response.into_body()));
+        let (code, reason) = match relay(&mut socket, sender, frames.boxed()).await {
+            Ok(()) => (CloseCode::Normal, ""),
+            Err(Error::Capacity(_)) => (CloseCode::Size, "the message is too large"),
+            Err(_) => (CloseCode::Protocol, ""),
+        };
+        // The client may already have disconnected.
+        let _ = socket.close(Some(CloseFrame { code, reason: reason.into() })).await;
+        // The library does not flush its response to the client's close.
+        let _ = socket.get_mut().shutdown().await;
+    }
+}
+
+async fn relay(
+    socket: &mut Socket,
+    requests: mpsc::Sender<Bytes>,
+    mut responses: BoxStream<'_, Frame>,
+) -> Result<(), Error> {
+    loop {
+        let received = async {
+            // After its last request, a call still has to notice that the client closes.
+            let permit = requests.reserve().await.ok();
+            (permit, socket.next().await)
+        };
+        tokio::select! {
+            (permit, message) = received => match (permit, message.transpose()?) {
+                (_, None | Some(Message::Close(_))) => return socket.flush().await,
+                (Some(permit), Some(data)) if data.is_text() || data.is_binary() => {
+                    permit.send(data.into_data());
+                }
+                // Without this, pongs would accumulate for a client that does not read.
+                _ => socket.flush().await?,
+            },
+            frame = responses.next() => match frame {
+                Some(frame) => socket.send(Message::Frame(frame)).await?,
+                None => return Ok(()),
+            },
+        }
+    }
+}
+
+/// Converts a body to one message for each line. A large range, which is produced in parts, becomes
+/// a fragmented message. A failure leaves that message incomplete.
+fn frames(body: Body) -> BoxStream<'static, Frame> {
+    let frames = stream::unfold((body, Data::Text), |(mut body, kind)| async move {
+        let (data, is_final) = match body.frame().await {
+            Some(part) => match part.ok()?.into_data().ok()? {
+                line if line.ends_with(b"\n") => (line.slice(..line.len() - 1), true),
+                part => (part, body.is_end_stream()),
+            },
+            None if kind == Data::Continue => {
+                body = Body::empty();
+                (Bytes::new(), true)
+            }
+            None => return None,
+        };
+        let next = if is_final { Data::Text } else { Data::Continue };
+        Some((Frame::message(data, OpCode::Data(kind), is_final), (body, next)))
+    });
+    frames.boxed()
+}
