@@ -5,9 +5,9 @@ from pathlib import Path
 from tests.harness.process import run
 
 
-def certificate(name: str, *hosts: str, ca: str | None = None, version_1: bool = False) -> None:
+def certificate(name: str, *hosts: str, ca: str | None = None, version_1: bool = False, curve: str = "P-256") -> None:
     """Write NAME.crt and NAME.key, with the mode of a Kubernetes Secret."""
-    request = ["openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    request = ["openssl", "req", "-newkey", "ec", "-pkeyopt", f"ec_paramgen_curve:{curve}", "-nodes"]
     request += ["-subj", f"/CN={name}", "-keyout", f"{name}.key"]
     output = ["-out", f"{name}.crt"] + (["-CA", f"{ca}.crt", "-CAkey", f"{ca}.key"] if ca else [])
     if version_1:

@@ -193,6 +193,7 @@ def kills(cluster):
         copy(member.data, f"{member.name}.intact")
     points = ["converted", "recorded", "before_fence", "fenced", "recorded:2", "filled", "created"]
     cases = [*itertools.product((source, other), (f"takeover.{it}" for it in points)), (source, "state.before_commit"), (other, "snapshot.piece")]
+    cases += [(source, "etcd_guard.written:3"), (other, "etcd_guard.written:4")]
     for victim, point in [*cases, (None, "takeover.filled")]:
         cluster.kill()
         cluster.pairs = dict(pairs)
