@@ -62,6 +62,20 @@ def lost_files(cluster):
     cluster.check()
 
 
+def emptied_early(cluster):
+    """A member without files starts before the changeover."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.check()
+    c.server.stop()
+    shutil.rmtree(c.data)
+    cluster.replace(c).wait_logged("waits for the changeover")
+    for member in (a, b):
+        cluster.replace(member, stop=signal.SIGKILL)
+    c.wait_logged()
+    cluster.check()
+
+
 def forced(cluster):
     a, b, c = cluster.add("abc")
     cluster.start()

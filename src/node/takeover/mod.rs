@@ -104,7 +104,7 @@ pub(super) async fn run(
     // An etcd that the new cluster stops tells the operator to remove its directory.
     if is_unused(&path) && !listed_peers(config).is_empty() && !config.auth.insecure_no_auth {
         let exchange = &ReportExchange::new(Some(&load_key(config)?), mode.trusts_network);
-        if (Survey { config, exchange, tls }).invitation().await.is_some() {
+        if (Survey { config, exchange, tls }).wait_for_changeover().await {
             begin_without_files(&path)?;
         }
     }
