@@ -80,9 +80,26 @@ def removed(cluster):
         cluster.replace(member).expect_exit(0, "removed from the cluster")
         expect("ready to serve" not in member.server.log.read_text(), "it has announced readiness")
     cluster.replace(c).wait_logged(WAITING)
+    expect("has begun" in cluster.dry_run(c).stderr, "the check takes a waiting member for etcd")
     remove(c)
     c.expect_exit(0, "removed from the cluster")
     cluster.check(d)
+
+
+def v2_keys(cluster):
+    """The check finds them while etcd runs, and its advice works."""
+    a, *_ = cluster.add("abc")
+    cluster.start(enable_v2="true")
+    a.curl("--fail", "-XPUT", "--data", "value=1", f"{a.url}/v2/keys/old")
+    cluster.expect_problem(a, "on every member with --snapshot-count 1")
+    a.curl("--fail", "-XDELETE", f"{a.url}/v2/keys/old")
+    for member in cluster.members:
+        member.restart(snapshot_count=1)
+    cluster.check()
+    for member in cluster.members:
+        cluster.plan(member)
+    cluster.replace_all()
+    cluster.check()
 
 
 def foresight(cluster):

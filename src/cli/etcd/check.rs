@@ -20,7 +20,7 @@ use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
 use crate::node::takeover::forecast::{Forecast, REMOVED, Runs};
 use crate::node::takeover::source;
 use crate::storage::directory::holds_data;
-use crate::storage::directory::takeover::{check_names, has_etcd_data};
+use crate::storage::directory::takeover::{check_names, comes_from_etcd, has_etcd_data, progress};
 use crate::storage::environment::disk_space;
 use crate::{clock, entropy};
 
@@ -51,6 +51,12 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     if holds_data(data_dir) {
         return Err(CommandError::Usage(format!(
             "{} already holds Chainfire's data",
+            data_dir.display()
+        )));
+    }
+    if progress(data_dir).is_some() || comes_from_etcd(data_dir) && !has_etcd_data(data_dir) {
+        return Err(CommandError::Usage(format!(
+            "the takeover of {} has begun; run the member without --check, and read its log",
             data_dir.display()
         )));
     }
@@ -156,7 +162,10 @@ impl Check<'_> {
         drop(scratch);
         self.print("members", peers.len())?;
         self.print("revision", format!("{revision}, with {versions} stored versions"))?;
-        self.print("pause", format!("about {} s, plus the restart of the process", pause.ceil()))?;
+        self.print(
+            "pause",
+            format!("up to about {} s, plus the restart of the process", pause.ceil()),
+        )?;
         self.space(state_bytes)
     }
 

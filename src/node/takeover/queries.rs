@@ -17,7 +17,7 @@ use crate::net::{Stream, TlsClient};
 use crate::rpc::transport::open;
 
 /// How long etcd may take to accept a connection, and to respond.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const CLUSTER_ID: &str = "x-etcd-cluster-id";
 

@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use super::queries::{self, connect};
+use tokio::time::Instant;
+
+use super::queries::{self, QUERY_TIMEOUT, connect};
 use crate::config::{NodeConfig, TlsSection};
 use crate::etcd::database::read::Member;
 use crate::net::tls::{EtcdPeerFiles, IdentityFiles, TlsServer, is_for_host_of, system_ca};
@@ -189,12 +191,18 @@ impl Router {
     }
 
     async fn first_working(&self, clients: Clients, routes: Vec<Route>) -> Result<Route, String> {
-        let mut failure = None;
+        let (mut failure, mut silent) = (None, Vec::new());
         for route in routes {
+            let (address, started) = (route.address.clone(), Instant::now());
+            if silent.contains(&address) {
+                continue;
+            }
             match Box::pin(self.probe(clients, route)).await {
                 Ok(route) => return Ok(route),
                 Err(reason) => failure = failure.or(Some(reason)),
             }
+            // Other certificates would not help, and the last result stands until this search ends.
+            silent.extend((started.elapsed() >= QUERY_TIMEOUT).then_some(address));
         }
         Err(failure.unwrap_or("no running voter advertises a suitable client URL".to_owned()))
     }
