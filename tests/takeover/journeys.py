@@ -123,6 +123,8 @@ def auto_tls(cluster):
         member.client_flags = ["--insecure-transport=false", "--insecure-skip-tls-verify"]
     cluster.start()
     for member in cluster.members:
+        # The check downloads no snapshot from a server that it cannot verify.
+        member.server.stop()
         expect("warning" not in (plan := cluster.plan(member)), plan)
         cluster.replace(member).wait_logged()
         cluster.check(member)
