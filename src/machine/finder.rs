@@ -17,11 +17,12 @@ use super::compare::{self, Checked};
 use super::delete_range::{delete_range, previous_pairs};
 use super::draft::Draft;
 use super::failure::{Failure, OUTDATED, Outcome};
-use super::query::{Answer, ChangedKeys, Filter, KEY_ORDER, Query};
+use super::query::{Answer, ChangedKeys, Filter, KEY_ORDER, Query, VISITS_PER_LOOKUP};
 use super::selection::{is_range, passes};
 use super::txn::{Ranges, txn};
 use super::{ApplyLimits, Change, StateView, Visits, range, staged_delete};
 use crate::types::findings::{Finding, Findings};
+use crate::types::limits::VISITS_PER_DELETED_KEY;
 use crate::types::{
     Compare, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Operation, OperationResponse,
     RangeRequest, RangeResponse, RequestName,
@@ -37,6 +38,9 @@ const STAGED_RANGES_MAX: usize = 1_024;
 /// A transaction deletes up to this many times as many keys at once as a single delete does. Must be
 /// the same on every member.
 const AT_ONCE_FACTOR: usize = 8;
+/// Listing the changes since a scan may take the budget of visits divided by this. Must be the same
+/// on every member.
+const CHANGES_DIVISOR: u64 = 8;
 
 type Executed<E> = Outcome<(OperationResponse, Vec<Change>), E>;
 
@@ -185,7 +189,8 @@ impl Earlier<'_> {
             return query.update(draft, finding, &mut ChangedKeys::none(query.revision), visits);
         }
         if self.changed.is_none() {
-            let listed = ChangedKeys::list(draft.base(), self.revision, visits.max());
+            let listed =
+                ChangedKeys::list(draft.base(), self.revision, visits.max() / CHANGES_DIVISOR);
             self.changed = listed.map_err(Failure::State)?;
         }
         let Some(changed) = &mut self.changed else { return Ok(None) };
@@ -299,7 +304,9 @@ fn delete<V: StateView>(
     let found = Vec::from_iter(answer.keys.into_iter().map(|it| (it.key, it.meta)));
     let prev_kvs = previous_pairs(draft, request, &found, budget)?;
     if is_at_once {
-        budget.visits.deleted(found.len() as u64)?;
+        // With its lookup, a key counts as much as one that apply finds by a scan.
+        let per_key = 1 + VISITS_PER_DELETED_KEY - VISITS_PER_LOOKUP;
+        budget.visits.spend(found.len() as u64 * per_key)?;
         found.into_iter().for_each(|(key, meta)| draft.delete(key, &meta));
     } else if answer.count > 0 {
         draft.stage_delete(&request.range);

@@ -4,17 +4,13 @@
 //! their states would diverge. Only tests use other values, to reach the limits sooner.
 
 use super::RequestRules;
-use crate::types::command_format::{COMMAND_FORMAT_5, COMMAND_FORMAT_FIRST};
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::limits::{
     DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_FACTOR,
     KEYS_VISITED_MAX, LEASES_MAX, LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX,
     SESSION_ANSWERS_MAX, SESSIONS_MAX, SESSIONS_PER_USER_MAX, SIGNATURES_KEPT_FREELY,
     SIGNATURES_MAX, SIGNATURES_PER_USER_MAX, STORE_ANSWER_BYTES_MAX, USER_ANSWER_BYTES_MAX,
 };
-
-/// How many times [`KEYS_VISITED_MAX`] a command may visit from format 5 on, where the leader scans
-/// the long ranges.
-const PREPARED_VISITS_FACTOR: u64 = 4;
 
 /// The replicated limits of one command. Only tests use other values than the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +36,6 @@ impl ApplyLimits {
     pub(super) fn visits_max(&self, rules: RequestRules) -> u64 {
         let factor = match rules.format {
             COMMAND_FORMAT_FIRST => 1,
-            COMMAND_FORMAT_5.. => PREPARED_VISITS_FACTOR,
             _ => KEYS_VISITED_FACTOR,
         };
         self.keys_visited_max.saturating_mul(factor)

@@ -49,10 +49,7 @@ pub(super) fn put<V: StateView>(
         },
     };
     let value = match previous_value {
-        Some(kept) if request.ignore_value => {
-            budget.visits.copied(kept.len())?;
-            kept
-        }
+        Some(kept) if request.ignore_value => kept,
         _ => request.value.clone(),
     };
     if previous.is_none() {

@@ -30,7 +30,7 @@ use crate::types::{
 
 /// How many visits it counts to look up one key or to list one change. Must be the same on every
 /// member.
-const VISITS_PER_LOOKUP: u64 = 4;
+pub(super) const VISITS_PER_LOOKUP: u64 = 4;
 
 pub(super) const KEY_ORDER: Sort = Sort { target: SortTarget::Key, order: SortOrder::Ascending };
 

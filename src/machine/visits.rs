@@ -20,7 +20,6 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use crate::types::OperationError;
-use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::limits::{VALUE_BYTES_PER_VISIT, VISITS_PER_DELETED_KEY};
 
 use super::RequestRules;
@@ -43,7 +42,6 @@ pub struct Visits<'a> {
     max: u64,
     left: Cell<u64>,
     counts_deleted: bool,
-    counts_copies: bool,
     /// If every record counts, what it counts to skip a run of deleted keys.
     per_skip: Option<u64>,
     is_abandoned: Option<&'a dyn Fn() -> bool>,
@@ -64,7 +62,6 @@ impl<'a> Visits<'a> {
             max,
             left: Cell::new(max),
             counts_deleted: true,
-            counts_copies: false,
             per_skip: None,
             is_abandoned: None,
             until_check: Cell::new(KEYS_BETWEEN_CHECKS),
@@ -75,13 +72,12 @@ impl<'a> Visits<'a> {
 
     /// Up to `max` keys, counted by the rules of the command's format.
     pub(super) fn of_command(max: u64, rules: RequestRules) -> Self {
-        let counts_copies = rules.format >= COMMAND_FORMAT_5;
-        Self { counts_deleted: rules.is_format_1(), counts_copies, ..Self::up_to(max) }
+        Self { counts_deleted: rules.is_format_1(), ..Self::up_to(max) }
     }
 
     /// Up to `max` records of any kind, as this member stores them. Apply must not use it.
     pub(super) fn of_records(max: u64, per_skip: u64) -> Self {
-        Self { counts_copies: true, per_skip: Some(per_skip), ..Self::up_to(max) }
+        Self { per_skip: Some(per_skip), ..Self::up_to(max) }
     }
 
     /// Returns the size of the whole budget.
@@ -162,12 +158,6 @@ impl<'a> Visits<'a> {
     /// Reports that `keys` keys were deleted.
     pub(super) fn deleted(&self, keys: u64) -> Result<(), OperationError> {
         self.spend(keys.saturating_mul(VISITS_PER_DELETED_KEY))
-    }
-
-    /// Reports that a stored value of `bytes` bytes is written again. That costs more than reading
-    /// it, by as much as deleting a key costs more than visiting it.
-    pub(super) fn copied(&self, bytes: usize) -> Result<(), OperationError> {
-        self.deleted(if self.counts_copies { (bytes / VALUE_BYTES_PER_VISIT) as u64 } else { 0 })
     }
 
     /// Takes `visits` from the budget, or refuses the request.

@@ -158,15 +158,23 @@ fn deleted_keys_count_toward_the_limit_of_a_transaction() {
 }
 
 #[test]
-fn values_that_a_transaction_copies_count_toward_its_limit() {
-    let (mut store, few) =
-        (MemoryView::new(), ApplyLimits { keys_visited_max: 100, ..ApplyLimits::default() });
-    store.execute(Operation::Put(put_request("k", vec![0; 100 << 10]))).unwrap();
+fn a_transaction_that_format_4_accepts_is_not_refused_for_its_work() {
+    let few = ApplyLimits { keys_visited_max: 100, ..ApplyLimits::default() };
+    let mut store = large_store();
+    store.execute(Operation::Put(put_request("k", vec![0; 1 << 20]))).unwrap();
     let copy = TxnOperation::Put(PutRequest { ignore_value: true, ..put_request("k", "") });
-    let write = of_cluster(Operation::Txn(all_of(vec![copy])));
-    let refusals =
-        [4, 5].map(|format| apply_in(format, &store, &write, &few).unwrap().response.err());
-    assert_eq!(refusals, [None, Some(OperationError::TooManyKeysVisited { max: 400 })]);
+    let value = CompareTarget::Value("other".into());
+    let differs = compare(KeyRange::single("k"), value, CompareOperator::NotEqual);
+    for request in [
+        all_of(vec![copy]),
+        TxnRequest { compares: vec![differs; 3], ..all_of(vec![txn_put("own", "v")]) },
+        all_of(vec![txn_delete(KeyRange::between("live/000", "live/007/49"))]),
+    ] {
+        let write = of_cluster(Operation::Txn(request));
+        let expected = apply_in(4, &store, &write, &few).unwrap().response.unwrap();
+        let prepared = prepare(5, &store, &write.operation, &few, Effort::Full).unwrap().unwrap();
+        assert_eq!(store.clone().apply_prepared(&write, prepared, &few).0.response, Ok(expected));
+    }
 }
 
 #[test]
