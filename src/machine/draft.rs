@@ -28,16 +28,20 @@ use super::{
 /// The state with the writes of one command on top.
 pub(super) struct Draft<'a, V> {
     base: &'a V,
-    /// Puts and deletes; the position of each is its sub-revision.
+    /// Puts and deletes, in the order of their sub-revisions.
     writes: Vec<Change>,
     /// The index of the newest write of each key.
     newest: BTreeMap<Bytes, usize>,
     /// Pending tombstones of staged deletes, for keys that this draft puts.
     tombstones: Vec<Change>,
+    /// How many of those each delete has, by the revision of its next tombstone before this draft.
+    tombstone_counts: BTreeMap<Revision, u32>,
     /// Keys attached to leases and detached from them, in order.
     attachments: Vec<Change>,
     /// The ranges to delete in steps. Scans of the draft ignore them; `finder` makes none.
-    staged: Vec<KeyRange>,
+    staged: Vec<StagedDelete>,
+    /// The number of sub-revisions that are set aside for the keys of those ranges.
+    reserved: u64,
     /// Every range that `finder` has deleted, whether it had keys or not.
     deleted: KeySet,
 }
@@ -50,8 +54,10 @@ impl<'a, V: StateView> Draft<'a, V> {
             writes: Vec::new(),
             newest: BTreeMap::new(),
             tombstones: Vec::new(),
+            tombstone_counts: BTreeMap::new(),
             attachments: Vec::new(),
             staged: Vec::new(),
+            reserved: 0,
             deleted: KeySet::default(),
         }
     }
@@ -63,8 +69,8 @@ impl<'a, V: StateView> Draft<'a, V> {
 
     /// Returns the revision of the next write.
     pub(super) fn next_revision(&self) -> Revision {
-        let sub = u32::try_from(self.writes.len())
-            .expect("a command changes fewer than 2^32 keys: they would not fit in memory");
+        let sub = u32::try_from(self.writes.len() as u64 + self.reserved)
+            .expect("a command changes fewer than 2^32 keys: its visits are limited");
         Revision::new(self.base.revision() + 1, sub)
     }
 
@@ -91,9 +97,18 @@ impl<'a, V: StateView> Draft<'a, V> {
         self.writes.push(Change::Delete { key, revision });
     }
 
-    /// Deletes a range in steps. It must have a key, and none that this draft puts.
-    pub(super) fn stage_delete(&mut self, range: &KeyRange) {
-        self.staged.push(range.clone());
+    /// Deletes a range in steps. It must have exactly `keys` keys, at least one, and none that this
+    /// draft puts. Their tombstones get the next sub-revisions, so events are in the order of the
+    /// operations.
+    pub(super) fn stage_delete(&mut self, range: &KeyRange, keys: u64) {
+        let Revision { main, sub: next_sub } = self.next_revision();
+        self.staged.push(StagedDelete { next_sub, ..StagedDelete::of_range(main, range.clone()) });
+        self.reserved += keys;
+    }
+
+    /// Returns the number of keys that were put, or deleted at once.
+    pub(super) fn written_keys(&self) -> usize {
+        self.writes.len()
     }
 
     pub(super) fn staged_ranges(&self) -> usize {
@@ -144,19 +159,13 @@ impl<'a, V: StateView> Draft<'a, V> {
         let Some(written) = self.base.written(key)? else { return Ok(()) };
         let at = self.base.revision();
         let Some(delete) = covering(deletes, key, &written, at) else { return Ok(()) };
-        let sub = self.last_tombstone_at(delete.revision).map_or(delete.next_sub, |sub| sub + 1);
-        let revision = Revision::new(delete.revision, sub);
+        let next = Revision::new(delete.revision, delete.next_sub);
+        let count = self.tombstone_counts.entry(next).or_default();
+        let revision = Revision::new(next.main, next.sub + *count);
+        *count += 1;
         self.tombstones.push(Change::WriteTombstone { key: key.clone(), revision });
         self.move_to_lease(key, written.lease, 0);
         Ok(())
-    }
-
-    /// Returns the sub-revision of the last tombstone that this draft has written at a main revision.
-    fn last_tombstone_at(&self, main: u64) -> Option<u32> {
-        self.tombstones.iter().rev().find_map(|change| match change {
-            Change::WriteTombstone { revision, .. } if revision.main == main => Some(revision.sub),
-            _ => None,
-        })
     }
 
     /// Turns the draft into changes: the new revision and the writes, or nothing when there are
@@ -165,14 +174,13 @@ impl<'a, V: StateView> Draft<'a, V> {
         if self.is_empty() {
             return Vec::new();
         }
-        let Revision { main: revision, sub: next_sub } = self.next_revision();
+        let revision = self.next_revision().main;
         let mut changes = self.tombstones;
         changes.reserve_exact(self.writes.len() + self.attachments.len() + 2);
         changes.push(Change::SetRevision(revision));
         changes.extend(self.writes);
         changes.extend(self.attachments);
-        let staged = self.staged.into_iter().map(|range| StagedDelete::of_range(revision, range));
-        changes.extend(staged.map(|it| Change::StageDelete(StagedDelete { next_sub, ..it })));
+        changes.extend(self.staged.into_iter().map(Change::StageDelete));
         changes
     }
 
@@ -279,7 +287,12 @@ impl<V: StateView> StateView for Draft<'_, V> {
         if revision.main <= self.base.revision() {
             return self.base.value(revision);
         }
-        match &self.writes[revision.sub as usize] {
+        let index = self.writes.partition_point(|write| match write {
+            Change::Put { meta, .. } => meta.mod_revision < revision,
+            Change::Delete { revision: deleted_at, .. } => *deleted_at < revision,
+            other => unreachable!("a write is a put or a delete, not {other:?}"),
+        });
+        match &self.writes[index] {
             Change::Put { value, .. } => Ok(value.clone()),
             other => unreachable!("a version of this draft refers to a put, not {other:?}"),
         }

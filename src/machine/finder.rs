@@ -276,7 +276,7 @@ impl Ranges for Finder<'_> {
     ) -> Outcome<DeleteRangeResponse, V::Error> {
         let response = if is_range(&request.range) {
             let may_stage = draft.staged_ranges() < STAGED_RANGES_MAX;
-            let written = draft.next_revision().sub as usize;
+            let written = draft.written_keys();
             let left = self.at_once().saturating_mul(AT_ONCE_FACTOR).saturating_sub(written);
             let at_once = self.at_once().min(left);
             let needed = if request.prev_kv || !may_stage { usize::MAX } else { 0 };
@@ -309,7 +309,7 @@ fn delete<V: StateView>(
         budget.visits.spend(found.len() as u64 * per_key)?;
         found.into_iter().for_each(|(key, meta)| draft.delete(key, &meta));
     } else if answer.count > 0 {
-        draft.stage_delete(&request.range);
+        draft.stage_delete(&request.range, answer.count);
     }
     Ok(DeleteRangeResponse { revision: draft.revision(), deleted: answer.count, prev_kvs })
 }

@@ -47,6 +47,13 @@ impl StagedDelete {
             && self.range.contains(key)
     }
 
+    /// Returns whether this delete can write a tombstone of `key` at a main revision. Where the ranges
+    /// of a transaction overlap, the first one does.
+    #[cfg(feature = "server")]
+    pub(crate) fn may_write(&self, key: &[u8], revision: u64) -> bool {
+        self.revision == revision && self.range.contains(key)
+    }
+
     /// Returns the part of the range that no step has visited.
     pub fn rest(&self) -> KeyRange {
         KeyRange { key: self.cursor.clone(), range_end: self.range.range_end.clone() }

@@ -103,6 +103,30 @@ fn apply_passes_no_long_range_and_responds_as_if_it_had() {
 }
 
 #[test]
+fn the_changes_of_a_transaction_with_large_deletes_are_in_the_order_of_its_operations() {
+    let (mut store, mut plain) = (large_store(), large_store());
+    let operation = Operation::Txn(all_of(vec![
+        txn_put("first", "1"),
+        txn_delete(KeyRange::prefix("live/1")),
+        txn_put("between", "2"),
+        txn_delete(KeyRange::prefix("live/")),
+        txn_delete(KeyRange::prefix("sparse/")),
+        txn_put("done", "3"),
+        TxnOperation::Range(RangeRequest::new(KeyRange::between("a", "g"))),
+    ]));
+    let response = propose(&mut store, operation.clone());
+    assert_eq!(store.deletes.len(), 2);
+    let unprepared = operation.clone().into();
+    let (expected, _) =
+        plain.apply_prepared(&of_cluster(operation), unprepared, &ApplyLimits::default());
+    assert_eq!(response, expected.response);
+    while let Some(revision) = store.deletes.first().map(|staged| staged.revision) {
+        propose(&mut store, Operation::ContinueDelete { revision, keys: 1_024 }).unwrap();
+    }
+    assert!(store.history == plain.history);
+}
+
+#[test]
 fn a_step_passes_no_compacted_records_that_are_still_stored() {
     let mut store = large_store();
     store.compact_revision = store.revision;

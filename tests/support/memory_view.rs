@@ -1,7 +1,7 @@
 //! An in-memory state that applies changes as the storage does.
 //!
 //! It panics if a change breaks an invariant that the storage relies on: revisions advance by one,
-//! sub-revisions number the writes consecutively, and only existing keys are deleted.
+//! sub-revisions number the writes without gaps, and only existing keys are deleted.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +54,8 @@ pub(crate) struct MemoryView {
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
     /// The keys that are attached to each lease.
     pub(crate) leased_keys: BTreeSet<(LeaseId, Bytes)>,
-    /// How many writes the current main revision has.
-    writes: u32,
+    /// The sub-revisions that each main revision has used, until it is completely written.
+    writes: BTreeMap<u64, BTreeSet<u32>>,
 }
 
 impl MemoryView {
@@ -79,7 +79,7 @@ impl MemoryView {
             deletes: Vec::new(),
             leases: BTreeMap::new(),
             leased_keys: BTreeSet::new(),
-            writes: 0,
+            writes: BTreeMap::new(),
         }
     }
 
@@ -141,7 +141,7 @@ impl MemoryView {
                 let jumps = self.access.is_importing() && revision > self.revision;
                 assert!(jumps || revision == self.revision + 1, "revisions advance by one");
                 self.revision = revision;
-                self.writes = 0;
+                self.check_no_gaps();
             }
             Change::Put { key, meta, value } => {
                 self.expect_next(meta.mod_revision);
@@ -159,7 +159,6 @@ impl MemoryView {
                 assert_eq!(staged.revision, self.revision, "it is staged at the new revision");
                 let last = self.deletes.last();
                 assert!(last.is_none_or(|last| last.revision <= staged.revision), "in order");
-                assert_eq!(staged.next_sub, self.writes, "tombstones follow the other writes");
                 self.deletes.push(staged);
             }
             Change::WriteTombstone { key, revision } => self.write_tombstone(key, revision),
@@ -224,10 +223,12 @@ impl MemoryView {
     }
 
     fn write_tombstone(&mut self, key: Bytes, revision: Revision) {
-        let staged = self.staged(revision.main);
+        let mut shared = self.deletes.iter_mut().filter(|staged| staged.revision == revision.main);
+        let staged = shared.find(|it| it.range.contains(&key)).expect("the delete is staged");
         assert_eq!(revision.sub, staged.next_sub, "tombstones are counted");
-        let shared = self.deletes.iter_mut().filter(|staged| staged.revision == revision.main);
-        shared.for_each(|staged| staged.next_sub += 1);
+        staged.next_sub += 1;
+        let used = self.writes.entry(revision.main).or_default();
+        assert!(used.insert(revision.sub), "a sub-revision is used once");
         let versions = self.history.get_mut(&key).expect("a deleted key has versions");
         let (newest, meta) = *versions.last().expect("a key is kept while it has a version");
         assert!(newest < revision && meta.is_some(), "a deleted key existed");
@@ -270,8 +271,18 @@ impl MemoryView {
     }
 
     fn expect_next(&mut self, revision: Revision) {
-        assert_eq!(revision, Revision::new(self.revision, self.writes), "writes are counted");
-        self.writes += 1;
+        let used = self.writes.entry(self.revision).or_default();
+        assert!(revision.main == self.revision && used.last() < Some(&revision.sub), "in order");
+        used.insert(revision.sub);
+    }
+
+    /// Checks the revisions that are completely written, and forgets them.
+    fn check_no_gaps(&mut self) {
+        self.writes.retain(|main, used| {
+            let is_open = self.deletes.iter().any(|staged| staged.revision == *main);
+            assert!(is_open || used.iter().copied().eq(0..used.len() as u32), "writes are counted");
+            is_open
+        });
     }
 
     /// Keeps each key's newest version at or below `revision`, and all later ones. A tombstone

@@ -320,7 +320,7 @@ impl History {
         let applied = self.apply(&command, coverage).expect("a step never waits");
         let decided = Some(applied.response.clone());
         assert_eq!(self.model.apply_or(&command, decided), applied.response, "{context}");
-        self.collect_staged_events(&applied, context);
+        self.collect_staged_events(&applied);
         for change in &applied.changes {
             if let Change::FinishDelete { revision, deleted } = change
                 && self.store.deletes.iter().all(|staged| staged.revision != *revision)
@@ -338,12 +338,11 @@ impl History {
         }
     }
 
-    /// Collects the events of staged deletes, and checks that their sub-revisions count up from 0.
-    fn collect_staged_events(&mut self, applied: &Applied, context: &str) {
+    /// Collects the events of staged deletes. The store checks their sub-revisions.
+    fn collect_staged_events(&mut self, applied: &Applied) {
         for change in &applied.changes {
             if let Change::WriteTombstone { key, revision } = change {
                 let actual = self.staged_events.entry(revision.main).or_default();
-                assert_eq!(revision.sub as usize, actual.len(), "{context}");
                 actual.push((key.clone(), None));
             }
         }
@@ -351,7 +350,7 @@ impl History {
 
     /// Checks that the events are exactly the difference between the two states.
     fn check_events(&mut self, applied: &Applied, before: u64, context: &str) {
-        self.collect_staged_events(applied, context);
+        self.collect_staged_events(applied);
         let plain: Vec<_> = applied
             .changes
             .iter()
@@ -367,7 +366,8 @@ impl History {
             })
             .collect();
         for (position, (_, _, revision)) in actual.iter().enumerate() {
-            let sub = position as u32;
+            // The tombstones of a staged delete fill the gaps later.
+            let sub = if is_staged(applied) { revision.sub } else { position as u32 };
             assert_eq!(*revision, Revision::new(self.model.revision(), sub), "{context}");
         }
         actual.sort_by(|left, right| left.0.cmp(&right.0));

@@ -50,9 +50,11 @@ impl StagedDeletes {
 pub(crate) fn change(open: &mut Arc<Vec<StagedDelete>>, change: &Change) -> bool {
     match change {
         Change::StageDelete(staged) => Arc::make_mut(open).push(staged.clone()),
-        Change::WriteTombstone { revision, .. } => {
-            let shared = Arc::make_mut(open).iter_mut().filter(|it| it.revision == revision.main);
-            shared.for_each(|staged| staged.next_sub = revision.sub + 1);
+        Change::WriteTombstone { key, revision } => {
+            let mut open = Arc::make_mut(open).iter_mut();
+            if let Some(staged) = open.find(|it| it.may_write(key, revision.main)) {
+                staged.next_sub = revision.sub + 1;
+            }
         }
         Change::AdvanceDelete { revision, cursor, deleted } => {
             if let Some(staged) = Arc::make_mut(open).iter_mut().find(|it| it.revision == *revision)

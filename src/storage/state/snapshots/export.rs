@@ -280,13 +280,15 @@ impl Export {
             let (key, value) = record?;
             part.read_ahead.lock().reached(value);
             let value = if table == Table::Keys {
-                self.key_record(reader, value, &mut buffer)?
+                self.key_record(reader, key, value, &mut buffer)?
             } else {
                 let revision = decode_revision(key.try_into().map_err(|_| self.mismatch(table))?);
                 if revision.main > self.meta.revision {
                     break;
                 }
-                self.contains(revision).then_some(value)
+                let is_stored = table == Table::History
+                    || self.contains(self.tables.decode_history(value)?.key, revision);
+                is_stored.then_some(value)
             };
             if let Some(value) = value
                 && visit(table, key, value)?.is_break()
@@ -299,8 +301,8 @@ impl Export {
 
     /// Returns whether a version was stored when the export began. A staged delete keeps adding
     /// tombstones to its own revision.
-    fn contains(&self, Revision { main, sub }: Revision) -> bool {
-        let staged = self.meta.deletes.iter().find(|delete| delete.revision == main);
+    fn contains(&self, key: &[u8], Revision { main, sub }: Revision) -> bool {
+        let staged = self.meta.deletes.iter().find(|delete| delete.may_write(key, main));
         main <= self.meta.revision && staged.is_none_or(|delete| sub < delete.next_sub)
     }
 
@@ -308,11 +310,12 @@ impl Export {
     fn key_record<'a>(
         &self,
         reader: &TableReader,
+        key: &[u8],
         current: &'a [u8],
         buffer: &'a mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>, StorageError> {
         let newest = self.tables.decode_key(current)?;
-        if self.contains(newest.revision) {
+        if self.contains(key, newest.revision) {
             return Ok(Some(current));
         }
         let mut next = step(newest.version.pointers, self.meta.revision);
@@ -322,7 +325,7 @@ impl Export {
                 step(record.version.pointers, self.meta.revision)
             })?;
             next = earlier.ok_or_else(|| self.mismatch(Table::History))?;
-            if self.contains(revision) {
+            if self.contains(key, revision) {
                 return Ok(Some(buffer));
             }
         }
