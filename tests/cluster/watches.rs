@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn, Watch};
 use chainfire::types::{KeyRange, KeyValue, WatchEnd, WatchEvent};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::timeout;
 
 use crate::cluster::harness::{Cluster, chainfire};
@@ -266,4 +268,43 @@ async fn a_watch_that_is_up_to_date_survives_every_compaction() {
     let events = events.await.expect("the watch delivers every event");
     check_order(&events);
     assert_eq!(events.last().map(|event| event.kv.mod_revision), Some(last));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_that_resume_together_receive_exactly_the_changes_of_their_keys() {
+    let (cluster, mut random) = (Cluster::single_node(), StdRng::seed_from_u64(71));
+    let (client, mut written) = (cluster.client(), Vec::new());
+    let key = |number: u32| format!("k/{number:03}");
+    // The history has several indexed parts, which end within revisions.
+    for _ in 0..100 {
+        let first = random.random_range(0..500);
+        let keys = [0, 7, 300, 91].map(|offset| key((first + offset) % 500));
+        let puts = keys.clone().map(|key| Step::put(key, vec![7; random.random_range(0..60_000)]));
+        let revision = client.txn(Txn::new().then(puts)).await.expect("the node serves").revision;
+        written.extend(keys.map(|key| (revision, bytes::Bytes::from(key))));
+    }
+    let mut watches = Vec::new();
+    for _ in 0..60 {
+        let first = random.random_range(0..500);
+        let range = match random.random_range(0..3) {
+            0 => KeyRange::single(key(first)),
+            1 => KeyRange::prefix(format!("k/{:02}", first / 10)),
+            _ => KeyRange::between(key(first), key(first + random.random_range(1..40))),
+        };
+        let from = random.random_range(1..110);
+        let watch = client.watch(range.clone()).from_revision(from).await.expect("created");
+        watches.push((watch, range, from, key(first)));
+    }
+    // Each watch also has live events, and a last one after its start.
+    for (.., key) in watches.iter().chain(&watches) {
+        let revision = client.put(key.clone(), "live").await.expect("the node serves").revision;
+        written.push((revision, key.clone().into()));
+    }
+    for (mut watch, range, from, _) in watches {
+        let expected = written.iter().filter(|(at, key)| *at >= from && range.contains(key));
+        let expected = Vec::from_iter(expected.cloned());
+        let events = read_through(&mut watch, expected.last().expect("a live event").0).await;
+        let received = Vec::from_iter(events.into_iter().map(|it| (it.kv.mod_revision, it.kv.key)));
+        assert_eq!(received, expected, "{range:?} from {from}");
+    }
 }

@@ -11,13 +11,15 @@
 //!   `seen` advances to it. Both happen under one lock, as does the end of catching up, so no event
 //!   is missed or delivered twice.
 //! - Without watches the hub reads nothing, so it adds no cost to a put.
-//! - Memory is bounded: the events of the latest revisions, and a few numbers for each watch.
+//! - Memory is bounded: the events of the latest revisions, an index of older ones, and a few
+//!   numbers for each watch.
 
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
+use super::history_index::HistoryIndex;
 use super::index::WatchIndex;
 use super::liveness::StreamFault;
 use super::one_watch::{ReadyWatches, Watch};
@@ -41,6 +43,7 @@ struct HubInner {
     state: Mutex<HubState>,
     fault: watch::Sender<Option<StreamFault>>,
     first_added: Notify,
+    history: HistoryIndex,
 }
 
 #[derive(Default)]
@@ -154,6 +157,7 @@ impl WatchHub {
         state.index.remove(watch);
         if state.index.len() == 0 {
             state.recent.clear();
+            self.inner.history.clear();
         }
     }
 
@@ -172,6 +176,11 @@ impl WatchHub {
     /// Returns the events of a recently dispatched revision.
     pub(crate) fn recent(&self, revision: u64) -> Option<RevisionEvents> {
         self.state().recent.get(revision)
+    }
+
+    /// Returns the index through which the watches that are behind read the history.
+    pub(crate) fn history(&self) -> &HistoryIndex {
+        &self.inner.history
     }
 
     /// Returns whether there are revisions to dispatch. Without watches, it skips ahead to

@@ -2,9 +2,10 @@
 //!
 //! Reading order: [`WatchHub`] (dispatching changes to watches), `one_watch` (one watch and its
 //! position), `index` (finding the watches on a key), `quota` (limits on their number), `recent`
-//! (the cache of recent events), `liveness` (whether this node keeps up with the cluster). The
-//! interface for callers is in `service::watch`.
+//! (the cache of recent events), `history_index` (where older ones are), `liveness` (whether this
+//! node keeps up with the cluster). The interface for callers is in `service::watch`.
 
+mod history_index;
 mod hub;
 mod index;
 mod liveness;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use ractor::ActorProcessingErr;
 use tokio::time::sleep;
 
+pub(crate) use history_index::NextRead;
 pub use hub::WatchHub;
 pub use liveness::StreamFault;
 pub(crate) use one_watch::{ReadyWatches, Watch};

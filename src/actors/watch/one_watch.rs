@@ -158,6 +158,16 @@ impl Watch {
         self.queue(progress);
     }
 
+    /// Undoes [`next_touched`](Self::next_touched) for a revision that was not delivered.
+    pub(crate) fn put_back(self: &Arc<Self>, revision: u64) {
+        let mut progress = self.progress();
+        match &mut progress.position {
+            Position::InSync(touched) => touched.push_front(revision),
+            Position::Behind(from) => *from = Revision::new(revision, 0).min(*from),
+        }
+        self.queue(progress);
+    }
+
     /// Queues the watch again, because it has more to deliver.
     pub(crate) fn stay_ready(self: &Arc<Self>) {
         self.queue(self.progress());

@@ -17,22 +17,17 @@
 //! - Events are read from the store only as fast as the client reads them.
 
 mod fragments;
+mod outbox;
 mod stream;
 
 use std::sync::Arc;
-
-use futures_util::StreamExt;
-use futures_util::stream::unfold;
-use tokio::sync::mpsc;
 
 use super::Api;
 use super::context::Context;
 use super::message::{Requests, Responses};
 use super::wire::etcdserverpb::{WatchRequest, WatchResponse};
+use outbox::Outbox;
 use stream::WatchStream;
-
-/// The number of responses that can be queued for the connection.
-const QUEUED_RESPONSES_MAX: usize = 1;
 
 /// Serves one stream.
 pub(super) fn watch(
@@ -40,9 +35,9 @@ pub(super) fn watch(
     context: Context,
     requests: Requests<WatchRequest>,
 ) -> Responses<WatchResponse> {
-    let (send, receive) = mpsc::channel(QUEUED_RESPONSES_MAX);
+    let (outbox, responses) = Outbox::new();
     api.service
         .tasks()
-        .run_request("etcd-watch", WatchStream::new(api.clone(), context, send).run(requests));
-    unfold(receive, async |mut receive| Some((receive.recv().await?, receive))).boxed()
+        .run_request("etcd-watch", WatchStream::new(api.clone(), context, outbox).run(requests));
+    responses
 }

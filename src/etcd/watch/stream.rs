@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::fragments::split_into_fragments;
+use super::outbox::{Outbox, StreamClosed};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
@@ -29,6 +30,9 @@ const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 /// The longest idle time before checking whether a progress notification is due.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
+/// How many requests are read at a time, if they have arrived.
+const REQUESTS_AT_ONCE_MAX: usize = 256;
+
 /// The watch ID that means no watch, or all watches.
 const NO_WATCH: i64 = -1;
 
@@ -41,12 +45,16 @@ pub(super) struct WatchStream {
     timeout: Duration,
     /// The idle time after which a watch gets a progress notification, if it requested them.
     progress_every: Duration,
-    send: mpsc::Sender<Result<WatchResponse, Failure>>,
+    outbox: Outbox,
     watches: HashMap<i64, WatchState>,
     /// The ID for the next watch whose client specifies none.
     next_id: i64,
     /// Whether the client is waiting for the response to a progress request.
     is_progress_requested: bool,
+    /// When the watches were last searched for due progress notifications.
+    progress_checked: Instant,
+    /// Whether a read barrier has passed since the current requests arrived.
+    is_confirmed: Arc<AtomicBool>,
 }
 
 /// A watch of the stream.
@@ -63,9 +71,6 @@ struct WatchState {
     last_sent: Instant,
 }
 
-/// The stream has closed.
-struct StreamClosed;
-
 /// The result of a request that the watcher executed.
 enum Completed {
     /// The watch with this ID was created or rejected.
@@ -78,11 +83,7 @@ enum Completed {
 type PendingRequest = BoxFuture<'static, Completed>;
 
 impl WatchStream {
-    pub(super) fn new(
-        api: Arc<Api>,
-        context: Context,
-        send: mpsc::Sender<Result<WatchResponse, Failure>>,
-    ) -> Self {
+    pub(super) fn new(api: Arc<Api>, context: Context, outbox: Outbox) -> Self {
         // In etcd, a watch survives the loss of quorum, and applications rely on that. A stream
         // with `hasleader` is ended by `interruption`, with the error text that its client expects.
         let resumes_transparently = context.resumes_watches && !context.needs_leader;
@@ -96,54 +97,54 @@ impl WatchStream {
             progress_every: Duration::from_millis(api.config.progress_interval_ms),
             api,
             watcher,
-            send,
+            outbox,
             watches: HashMap::new(),
             next_id: 0,
             is_progress_requested: false,
+            progress_checked: Instant::now(),
+            is_confirmed: Arc::default(),
         }
     }
 
     /// Runs until the client disconnects or the node stops.
-    pub(super) async fn run(mut self, mut requests: Requests<WatchRequest>) {
+    pub(super) async fn run(mut self, requests: Requests<WatchRequest>) {
+        // An unauthenticated caller gets no buffer.
+        let at_once = if self.watcher.is_ok() { REQUESTS_AT_ONCE_MAX } else { 1 };
+        let mut requests = requests.ready_chunks(at_once);
+        let mut arrived = Vec::new().into_iter();
         let mut is_open = true;
         let mut pending: OptionFuture<PendingRequest> = None.into();
         let mut is_pending = false;
         let mut updates = self.updates();
-        let sender = self.send.clone();
         loop {
             // These futures must be polled concurrently, because an update and a creation or
             // cancellation can each wait for the other's lock. The order is biased so that a
             // watch's events follow its creation.
             let sent = tokio::select! {
                 biased;
-                () = sender.closed() => return,
+                () = self.outbox.closed() => return,
                 Some(completed) = &mut pending, if is_pending => {
                     is_pending = false;
                     self.on_completed(completed).await
                 }
-                request = requests.next(), if is_open && !is_pending => match request {
-                    Some(Ok(request)) => match self.on_request(request).await {
-                        Ok(Some(begun)) => {
-                            (pending, is_pending) = (Some(begun).into(), true);
-                            Ok(())
-                        }
-                        Ok(None) => Ok(()),
-                        Err(closed) => Err(closed),
-                    },
-                    // The stream cannot be read past a malformed request.
-                    Some(Err(failure)) => self.end(failure).await,
-                    None => {
-                        is_open = false;
-                        Ok(())
-                    }
-                },
+                Some(request) = async { arrived.next() }, if !is_pending => {
+                    self.on_request(request).await.map(|begun| {
+                        is_pending = begun.is_some();
+                        pending = begun.into();
+                    })
+                }
+                more = requests.next(), if is_open && !is_pending => {
+                    is_open = more.is_some();
+                    arrived = more.unwrap_or_default().into_iter();
+                    self.is_confirmed = Arc::default();
+                    Ok(())
+                }
                 updated = &mut updates => {
-                    let sent = self.on_updated(updated).await;
                     updates = self.updates();
-                    sent
+                    self.on_updated(updated).await
                 }
             };
-            if sent.is_err() {
+            if sent.is_err() || arrived.len() == 0 && self.outbox.flush().await.is_err() {
                 return;
             }
         }
@@ -160,15 +161,16 @@ impl WatchStream {
         }
     }
 
-    async fn send_response(&self, response: WatchResponse) -> Result<(), StreamClosed> {
-        self.send.send(Ok(response)).await.map_err(|_| StreamClosed)
-    }
-
     /// Handles a request as far as possible at once, and returns the part that needs the watcher.
     async fn on_request(
         &mut self,
-        request: WatchRequest,
+        request: Result<WatchRequest, Failure>,
     ) -> Result<Option<PendingRequest>, StreamClosed> {
+        let request = match request {
+            Ok(request) => request,
+            // The stream cannot be read past a malformed request.
+            Err(failure) => return self.outbox.end(failure).await.map(|()| None),
+        };
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => self.on_create(create).await,
             Some(RequestUnion::CancelRequest(cancel)) => Ok(self.on_cancel(cancel.watch_id)),
@@ -188,13 +190,9 @@ impl WatchStream {
             Completed::Created(state, id, created) => self.on_created(state, id, created).await,
             Completed::Cancelled(watch_id) => {
                 let (header, canceled) = (self.api.header_now(), true);
-                self.send_response(WatchResponse {
-                    header,
-                    watch_id,
-                    canceled,
-                    ..Default::default()
-                })
-                .await
+                self.outbox
+                    .push(WatchResponse { header, watch_id, canceled, ..Default::default() })
+                    .await
             }
         }
     }
@@ -235,8 +233,10 @@ impl WatchStream {
             last_sent: Instant::now(),
         };
         let deadline = Instant::now() + self.timeout;
+        let is_confirmed = Arc::clone(&self.is_confirmed);
         Ok(Some(Box::pin(async move {
-            Completed::Created(state, id, watcher.create(vec![request], deadline).await)
+            let created = watcher.create_together(vec![request], &is_confirmed, deadline).await;
+            Completed::Created(state, id, created)
         })))
     }
 
@@ -272,44 +272,41 @@ impl WatchStream {
                 self.watches.insert(id, WatchState { created_at, ..state });
                 let header = self.api.header(revision);
                 let (watch_id, created) = (id, true);
-                self.send_response(WatchResponse {
-                    header,
-                    watch_id,
-                    created,
-                    ..Default::default()
-                })
-                .await
+                self.outbox
+                    .push(WatchResponse { header, watch_id, created, ..Default::default() })
+                    .await
             }
             Ok(Some(WatchUpdate::Events { .. }) | None) => Ok(()),
-            Err(error) => self.end(self.api.watcher_failure(error)).await,
+            Err(error) => self.outbox.end(self.api.watcher_failure(error)).await,
         }
     }
 
     /// Counts the refusal if a limit caused it. Ends the stream if a new login would allow the
     /// watch, because the client logs in again when it opens the next stream.
-    async fn on_refused(&self, reason: &WatchEnd) -> Result<(), StreamClosed> {
+    async fn on_refused(&mut self, reason: &WatchEnd) -> Result<(), StreamClosed> {
         self.api.note_limit(&reason.clone().into());
         match (reason, &self.caller) {
             (WatchEnd::PermissionDenied { .. }, Some(caller))
                 if self.api.must_log_in_again(caller) =>
             {
-                self.end(Failure::resumable(&"invalid auth token")).await
+                self.outbox.end(Failure::resumable(&"invalid auth token")).await
             }
             _ => Ok(()),
         }
     }
 
     /// Reports that a watch was not created.
-    async fn refuse(&self, cancel_reason: String) -> Result<(), StreamClosed> {
-        self.send_response(WatchResponse {
-            header: self.api.header_now(),
-            watch_id: NO_WATCH,
-            created: true,
-            canceled: true,
-            cancel_reason,
-            ..Default::default()
-        })
-        .await
+    async fn refuse(&mut self, cancel_reason: String) -> Result<(), StreamClosed> {
+        self.outbox
+            .push(WatchResponse {
+                header: self.api.header_now(),
+                watch_id: NO_WATCH,
+                created: true,
+                canceled: true,
+                cancel_reason,
+                ..Default::default()
+            })
+            .await
     }
 
     fn on_cancel(&mut self, id: i64) -> Option<PendingRequest> {
@@ -327,7 +324,7 @@ impl WatchStream {
     ) -> Result<(), StreamClosed> {
         let api::WatchResponse { updates, progress_revision } = match updated {
             Ok(response) => response,
-            Err(error) => return self.end(self.api.watcher_failure(error)).await,
+            Err(error) => return self.outbox.end(self.api.watcher_failure(error)).await,
         };
         for update in updates {
             match update {
@@ -340,8 +337,10 @@ impl WatchStream {
                 WatchUpdate::Created { .. } => {}
             }
         }
-        let Some(revision) = progress_revision else { return Ok(()) };
-        self.on_progress(revision).await
+        if let Some(revision) = progress_revision {
+            self.on_progress(revision).await?;
+        }
+        self.outbox.flush().await
     }
 
     /// Sends a watch the events of one or more complete revisions. If no further events are
@@ -365,10 +364,10 @@ impl WatchStream {
             ..Default::default()
         };
         if !state.allows_fragments {
-            return self.send_response(response).await;
+            return self.outbox.push(response).await;
         }
         for part in split_into_fragments(response) {
-            self.send_response(part).await?;
+            self.outbox.push(part).await?;
         }
         Ok(())
     }
@@ -390,19 +389,26 @@ impl WatchStream {
                 response.cancel_reason = reason_of(other);
             }
         }
-        self.send_response(response).await
+        self.outbox.push(response).await
     }
 
     /// Sends the progress notifications that are due. Every watch is in sync up to `revision`.
     async fn on_progress(&mut self, revision: u64) -> Result<(), StreamClosed> {
         let header = self.api.header(revision);
-        let all_begun = self.watches.values().all(|state| state.from <= revision + 1);
-        if std::mem::take(&mut self.is_progress_requested) && all_begun && !self.watches.is_empty()
+        let all_begun = || self.watches.values().all(|state| state.from <= revision + 1);
+        if std::mem::take(&mut self.is_progress_requested)
+            && all_begun()
+            && !self.watches.is_empty()
         {
             let watch_id = NO_WATCH;
-            self.send_response(WatchResponse { header, watch_id, ..Default::default() }).await?;
+            self.outbox.push(WatchResponse { header, watch_id, ..Default::default() }).await?;
         }
         let (now, every) = (Instant::now(), self.progress_every);
+        // An event must not cost a pass over all watches of the stream.
+        if now.duration_since(self.progress_checked) < every / 8 {
+            return Ok(());
+        }
+        self.progress_checked = now;
         let is_due = |state: &WatchState| {
             state.wants_progress
                 && state.from <= revision + 1
@@ -411,16 +417,9 @@ impl WatchStream {
         let due = self.watches.iter_mut().filter(|(_, state)| is_due(state));
         let due: Vec<i64> = due.map(|(id, state)| (state.last_sent = now, *id).1).collect();
         for watch_id in due {
-            self.send_response(WatchResponse { header, watch_id, ..Default::default() }).await?;
+            self.outbox.push(WatchResponse { header, watch_id, ..Default::default() }).await?;
         }
         Ok(())
-    }
-
-    /// Ends the stream. Clients recreate each watch from its last revision.
-    async fn end(&self, failure: Failure) -> Result<(), StreamClosed> {
-        // The client may already have disconnected.
-        let _ = self.send.send(Err(failure)).await;
-        Err(StreamClosed)
     }
 }
 

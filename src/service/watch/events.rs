@@ -40,6 +40,11 @@ impl ResponseSpace {
         self.bytes += events.iter().map(|event| event.wire_bytes()).sum::<usize>();
     }
 
+    /// Returns this space with at most `bytes` left.
+    pub(super) fn at_most(self, bytes: usize) -> Self {
+        Self { bytes_max: self.bytes_max.min(self.bytes + bytes), ..self }
+    }
+
     /// Counts the end of a watch.
     pub(super) fn take_end(&mut self) {
         self.bytes += END_BYTES;
@@ -130,7 +135,7 @@ pub(super) fn select_from_history(
     to: u64,
     space: ResponseSpace,
 ) -> Result<Selection, StorageError> {
-    let page = view.events(from, to, WATCH_READ_BYTES)?;
+    let page = view.events_in(&watch.range, from, to, WATCH_READ_BYTES)?;
     let mut selected =
         select_events(watch, Some(view), page.events.iter().map(|(_, event)| event), space)?;
     if !selected.is_full {
@@ -146,7 +151,7 @@ pub(super) fn select_from_history(
 /// revision. This lets a revision be marked complete with its last matching event.
 fn next_matching(view: &View, watch: &Watch, mut from: Revision) -> Result<Revision, StorageError> {
     for _ in 0..PAGES_LOOKED_AHEAD {
-        let page = view.events(from, from.main, WATCH_READ_BYTES)?;
+        let page = view.events_in(&watch.range, from, from.main, WATCH_READ_BYTES)?;
         if let Some((position, _)) =
             page.events.iter().find(|(_, event)| matches_watch(watch, event))
         {

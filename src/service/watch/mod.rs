@@ -170,12 +170,26 @@ impl Watcher {
         create: Vec<CreateWatch>,
         deadline: Instant,
     ) -> Result<Vec<WatchUpdate>, RequestError> {
+        self.create_together(create, &AtomicBool::new(false), deadline).await
+    }
+
+    /// Like [`create`](Self::create), for one of several requests that share a read barrier. All of
+    /// them must have arrived before the first call. `is_confirmed` is set when the barrier has passed.
+    pub(crate) async fn create_together(
+        &self,
+        create: Vec<CreateWatch>,
+        is_confirmed: &AtomicBool,
+        deadline: Instant,
+    ) -> Result<Vec<WatchUpdate>, RequestError> {
         let may_watch = |create: &CreateWatch| {
             self.session.may(Action::Range(&RangeRequest::new(create.range.clone())))
         };
         // A lagging node may not have applied the caller's permission yet.
-        if create.iter().any(|create| create.start_revision == 0 || !may_watch(create)) {
+        if !is_confirmed.load(Ordering::Relaxed)
+            && create.iter().any(|create| create.start_revision == 0 || !may_watch(create))
+        {
             self.backend().raft.read_barrier(deadline).await?;
+            is_confirmed.store(true, Ordering::Relaxed);
         } else {
             self.session.catch_up(true, deadline).await?;
         }

@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering;
 use super::Watcher;
 use super::events::{ResponseSpace, WatchStep, select_events, select_from_history};
 use crate::actors::RaftHandle;
-use crate::actors::watch::{StreamFault, Watch};
+use crate::actors::watch::{NextRead, StreamFault, Watch};
 use crate::machine::{self, StateView as _};
 use crate::runtime::blocking;
+use crate::service::limits::WATCH_READ_BYTES;
 use crate::storage::state::View;
 use crate::types::{CreateWatch, RangeRequest, RequestError, Revision, WatchEnd};
 
@@ -37,23 +38,47 @@ impl Watcher {
         space: ResponseSpace,
         to: u64,
     ) -> Result<WatchStep, RequestError> {
-        if let Some(from) = watch.behind() {
-            return self.read_history(watch, from, to, space).await;
+        match watch.behind() {
+            Some(from) => self.read_history(watch, from, to, space).await,
+            None => self.read_recent(watch, space),
         }
+    }
+
+    /// Takes the pending revisions of a watch that is in sync. Those after the first are added only
+    /// whole, and only up to the size of a page of history, which every client accepts.
+    fn read_recent(
+        &self,
+        watch: &Arc<Watch>,
+        space: ResponseSpace,
+    ) -> Result<WatchStep, RequestError> {
         let (hub, raft) = (&self.backend().watches, &self.backend().raft);
-        let Some(revision) = watch.next_touched() else { return Ok(WatchStep::Nothing) };
-        watch.stay_ready();
-        let Some(events) = hub.recent(revision) else {
-            watch.fall_behind(Revision::new(revision, 0));
-            return Ok(WatchStep::Nothing);
-        };
-        let view = if watch.prev_kv { Some(view_for(raft, watch, revision)?) } else { None };
-        let selected = select_events(watch, view.as_ref(), events.iter(), space);
-        let selected = selected.map_err(|error| raft.unreadable(&error))?;
-        if let Some(next) = selected.next {
-            watch.fall_behind(next);
+        let (mut taken, mut left) = (Vec::new(), space.at_most(WATCH_READ_BYTES));
+        while let Some(revision) = watch.next_touched() {
+            let Some(events) = hub.recent(revision) else {
+                watch.fall_behind(Revision::new(revision, 0));
+                break;
+            };
+            let view = if watch.prev_kv { Some(view_for(raft, watch, revision)?) } else { None };
+            let space = if taken.is_empty() { space } else { left };
+            let selected = select_events(watch, view.as_ref(), events.iter(), space);
+            let selected = selected.map_err(|error| raft.unreadable(&error))?;
+            let Some(next) = selected.next else {
+                left.take_all(&selected.events);
+                taken.extend(selected.events);
+                continue;
+            };
+            if taken.is_empty() && !selected.events.is_empty() {
+                watch.fall_behind(next);
+                return Ok(selected.into());
+            }
+            watch.put_back(revision);
+            return Ok(if taken.is_empty() {
+                WatchStep::Full
+            } else {
+                WatchStep::Events(taken, false)
+            });
         }
-        Ok(selected.into())
+        Ok(if taken.is_empty() { WatchStep::Nothing } else { WatchStep::Events(taken, false) })
     }
 
     /// Reads one page of history on a blocking thread, under a long-read permit.
@@ -80,12 +105,22 @@ impl Watcher {
                 let compact_revision = raft.compact_revision();
                 return Ok(WatchStep::End(WatchEnd::Compacted { compact_revision }));
             }
-            let selected =
-                select_from_history(&view, &watch, from, seen.min(view.settled_revision()), space);
-            let selected = selected.map_err(|error| raft.unreadable(&error))?;
-            watch.read_to(selected.next.unwrap_or(Revision::new(seen + 1, 0)));
+            if view.settled_revision() < seen {
+                return Err(StreamFault::Behind.into());
+            }
+            let unreadable = |error| raft.unreadable(&error);
+            let found = hub.history().find(&view, &watch.range, from, seen).map_err(unreadable)?;
+            let (next, step) = match found {
+                NextRead::SkipTo(next) => (next, WatchStep::Nothing),
+                NextRead::Read { from, to } => {
+                    let selected =
+                        select_from_history(&view, &watch, from, to, space).map_err(unreadable)?;
+                    (selected.next.unwrap_or(Revision::new(to + 1, 0)), selected.into())
+                }
+            };
+            watch.read_to(next);
             watch.stay_ready();
-            Ok(selected.into())
+            Ok(step)
         });
         read.await
     }

@@ -7,7 +7,6 @@
 //! revision before the first unfinished delete ([`View::settled_revision`]), below which the
 //! history is final.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -15,13 +14,12 @@ use bytes::Bytes;
 use super::view::View;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
-use crate::storage::layout::history::HistoryRecord;
 use crate::storage::layout::version::{decode_revision, encode_revision};
-use crate::storage::state::memory::memtable::{Generation, MemoryRecord};
+use crate::storage::state::memory::memtable::{Generation, MemoryRecord, VisibleVersion};
 
 use crate::storage::state::records::checked::CheckedTable;
 use crate::storage::state::records::tables::TableReader;
-use crate::types::{Event, EventKind, Revision};
+use crate::types::{Event, EventKind, KeyRange, Revision};
 
 /// The size that an event counts in addition to its key and value.
 const EVENT_OVERHEAD_BYTES: usize = 64;
@@ -33,6 +31,16 @@ pub struct EventPage {
     pub events: Vec<(Revision, Event)>,
     /// Where the next page starts, or `None` if this is the last.
     pub next: Option<Revision>,
+}
+
+/// What a read of the history returns. Everything else is skipped without a copy, but still counts
+/// towards the size of a page.
+#[derive(Clone, Copy, Debug)]
+enum Wanted<'a> {
+    All,
+    InRange(&'a KeyRange),
+    /// All events, with empty values.
+    Keys,
 }
 
 impl View {
@@ -70,6 +78,27 @@ impl View {
         self.written_events(from, to, bytes_max)
     }
 
+    /// Like [`events`](Self::events), but leaves out the keys outside `range`, so a page can be empty.
+    pub(crate) fn events_in(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        to: u64,
+        bytes_max: usize,
+    ) -> Result<EventPage, StorageError> {
+        self.merge_events(Merge::new(from, to, bytes_max, Wanted::InRange(range)))
+    }
+
+    /// Like [`events`](Self::events), but with empty values.
+    pub(crate) fn events_without_values(
+        &self,
+        from: Revision,
+        to: u64,
+        bytes_max: usize,
+    ) -> Result<EventPage, StorageError> {
+        self.merge_events(Merge::new(from, to, bytes_max, Wanted::Keys))
+    }
+
     /// Like [`events`](Self::events), but the tombstones that are not written yet may be missing.
     pub(super) fn written_events(
         &self,
@@ -77,61 +106,81 @@ impl View {
         to: u64,
         bytes_max: usize,
     ) -> Result<EventPage, StorageError> {
-        let mut merge = Merge::new(from, to, bytes_max);
-        for generation in self.generations.iter().flatten() {
-            merge.take_memory(generation);
-        }
+        self.merge_events(Merge::new(from, to, bytes_max, Wanted::All))
+    }
+
+    /// Reads the oldest source first, because a full page from it makes the others needless.
+    fn merge_events(&self, mut merge: Merge<'_>) -> Result<EventPage, StorageError> {
         let reader = &self.reader;
         merge.take_table(reader, reader.tables().table(Table::History))?;
         merge.take_table(reader, reader.tables().table(Table::Tombstones))?;
-
+        for generation in self.generations.iter().flatten() {
+            merge.take_memory(generation);
+        }
         Ok(merge.finish())
     }
 }
 
 /// Merges the first events of each of several sources.
-struct Merge {
+struct Merge<'a> {
+    wanted: Wanted<'a>,
     from: Revision,
     /// The end, exclusive.
     end: Revision,
     bytes_max: usize,
-    found: BTreeMap<Revision, Event>,
+    found: Vec<(Revision, Event)>,
     /// Every source has been read completely up to this revision, exclusive.
     complete_to: Revision,
 }
 
-impl Merge {
-    fn new(from: Revision, to: u64, bytes_max: usize) -> Self {
+impl<'a> Merge<'a> {
+    fn new(from: Revision, to: u64, bytes_max: usize, wanted: Wanted<'a>) -> Self {
         let end = Revision::new(to.saturating_add(1), 0);
-        Self { from, end, bytes_max, found: BTreeMap::new(), complete_to: end }
+        Self { wanted, from, end, bytes_max, found: Vec::new(), complete_to: end }
     }
 
-    /// Adds one event, and returns whether to read more from its source. `bytes` is the total for
-    /// that source.
-    fn take(&mut self, revision: Revision, event: Event, bytes: &mut usize) -> bool {
-        *bytes += event_bytes(&event) + EVENT_OVERHEAD_BYTES;
-        self.found.insert(revision, event);
-        if *bytes < self.bytes_max {
-            return true;
+    /// Adds the event of a version, if it is wanted.
+    fn take<B: AsRef<[u8]> + ?Sized>(
+        &mut self,
+        version: VisibleVersion,
+        key: &B,
+        value: &B,
+        copy: fn(&B) -> Bytes,
+    ) {
+        let value = match self.wanted {
+            Wanted::InRange(range) if !range.contains(key.as_ref()) => return,
+            Wanted::InRange(_) | Wanted::All => copy(value),
+            Wanted::Keys => Bytes::new(),
+        };
+        let kind = match version.existing() {
+            Some(meta) => EventKind::Put { meta, value },
+            None => EventKind::Delete { revision: version.revision },
+        };
+        self.found.push((version.revision, Event { key: copy(key), kind }));
+    }
+
+    /// Counts an event of `bytes` towards the `total` of its source, and ends the page if it is full.
+    fn count(&mut self, revision: Revision, bytes: usize, total: &mut usize) {
+        *total += bytes + EVENT_OVERHEAD_BYTES;
+        if *total >= self.bytes_max {
+            self.complete_to = self.complete_to.min(after(revision));
         }
-        self.complete_to = self.complete_to.min(after(revision));
-        false
     }
 
     fn take_memory(&mut self, generation: &Generation) {
         let contents = generation.read();
-        let mut bytes = 0;
-        for record in contents.records_from(self.from) {
-            let revision = record.version.revision;
-            if revision >= self.end || !self.take(revision, event_in_memory(record), &mut bytes) {
+        let mut total = 0;
+        for MemoryRecord { key, version, value, .. } in contents.records_from(self.from) {
+            if version.revision >= self.complete_to {
                 break;
             }
+            self.take(*version, key, value, Bytes::clone);
+            self.count(version.revision, key.len() + value.len(), &mut total);
         }
         // These are few, and not in revision order.
-        for record in contents.staged_records() {
-            let revision = record.version.revision;
-            if (self.from..self.end).contains(&revision) {
-                self.found.insert(revision, event_in_memory(record));
+        for MemoryRecord { key, version, value, .. } in contents.staged_records() {
+            if (self.from..self.complete_to).contains(&version.revision) {
+                self.take(*version, key, value, Bytes::clone);
             }
         }
     }
@@ -143,7 +192,7 @@ impl Merge {
     ) -> Result<(), StorageError> {
         let (from, end) = (encode_revision(self.from), encode_revision(self.end));
         let bounds = (Bound::Included(&from[..]), Bound::Excluded(&end[..]));
-        let mut bytes = 0;
+        let mut total = 0;
         for record in table.range(reader.txn(), bounds)? {
             let (key, value) = record?;
             let Some(key) = key.first_chunk() else {
@@ -151,19 +200,23 @@ impl Merge {
                 return Err(reader.tables().broken(Table::History, reason));
             };
             let revision = decode_revision(key);
-            let event = event_of(revision, reader.tables().decode_history(value)?);
-            if !self.take(revision, event, &mut bytes) {
+            if revision >= self.complete_to {
                 break;
             }
+            let record = reader.tables().decode_history(value)?;
+            let version = VisibleVersion { revision, live: record.version.live };
+            self.take(version, record.key, record.value, Bytes::copy_from_slice);
+            self.count(revision, record.key.len() + record.value.len(), &mut total);
         }
         Ok(())
     }
 
     fn finish(mut self) -> EventPage {
-        let later = self.found.split_off(&self.complete_to);
-        let is_all = later.is_empty() && self.complete_to == self.end;
-        let next = (!is_all).then_some(self.complete_to);
-        EventPage { events: self.found.into_iter().collect(), next }
+        self.found.retain(|(revision, _)| *revision < self.complete_to);
+        self.found.sort_by_key(|(revision, _)| *revision);
+        self.found.dedup_by_key(|(revision, _)| *revision);
+        let next = (self.complete_to < self.end).then_some(self.complete_to);
+        EventPage { events: self.found, next }
     }
 }
 
@@ -181,24 +234,4 @@ fn after(revision: Revision) -> Revision {
         Some(sub) => Revision::new(revision.main, sub),
         None => Revision::new(revision.main + 1, 0),
     }
-}
-
-fn event_in_memory(record: &MemoryRecord) -> Event {
-    let revision = record.version.revision;
-    let kind = match record.version.existing() {
-        Some(meta) => EventKind::Put { meta, value: record.value.clone() },
-        None => EventKind::Delete { revision },
-    };
-    Event { key: record.key.clone(), kind }
-}
-
-fn event_of(revision: Revision, record: HistoryRecord<'_>) -> Event {
-    let kind = match record.version.live {
-        Some(live) => EventKind::Put {
-            meta: live.meta(revision),
-            value: Bytes::copy_from_slice(record.value),
-        },
-        None => EventKind::Delete { revision },
-    };
-    Event { key: Bytes::copy_from_slice(record.key), kind }
 }
