@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::Api;
 use super::coalescing::CoalescingStream;
 use super::http2::Http2Filter;
+use super::http2::parts::{InParts, PART_BYTES};
 use super::identity::Peer;
 use super::routes::Routes;
 use crate::net::listener::{
@@ -95,6 +96,7 @@ impl EtcdProtocol {
             .max_pending_accept_reset_streams(streams_max as usize)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_send_buf_size(PART_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
             .keep_alive_interval((!idle.min(unacknowledged).is_zero()).then_some(idle))
             .keep_alive_timeout(unacknowledged);
@@ -105,7 +107,7 @@ impl EtcdProtocol {
         let (routes, client, remote) = (Arc::clone(&self.routes), Arc::clone(peer), peer.remote);
         let service = service_fn(move |request: Request<Incoming>| {
             let (routes, peer) = (Arc::clone(&routes), Arc::clone(&client));
-            async move { Ok::<_, Infallible>(routes.serve(&peer, request).await) }
+            async move { Ok::<_, Infallible>(routes.serve(&peer, request).await.map(InParts::new)) }
         });
         let hint = match peer.has_tls {
             false => "; if the client uses https://, the cause is that this listener has no TLS",

@@ -7,6 +7,7 @@
 
 mod authority;
 mod frames;
+pub(super) mod parts;
 #[cfg(test)]
 mod tests;
 
