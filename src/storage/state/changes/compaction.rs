@@ -1,8 +1,8 @@
 //! Removes compacted versions from the disk, in bounded steps.
 //!
 //! Compacting at revision C is a change like any other, after which reads below C are rejected. The
-//! flusher then removes the obsolete versions, some in each flush, or in separate transactions when
-//! there is nothing to flush. Each step also writes `CompactionProgress` to the `meta` table, so a
+//! flusher then removes the obsolete versions, some in each flush, and in separate transactions
+//! between flushes. Each step also writes `CompactionProgress` to the `meta` table, so a
 //! restart resumes where the last step ended.
 //!
 //! # How versions are found

@@ -56,7 +56,7 @@ fn work(core: &StateCore) -> Result<(), StorageError> {
         match core.wait_for_work() {
             Work::Flush => flush(core)?,
 
-            Work::Compact => compact_while_idle(core)?,
+            Work::Compact => compact_between_flushes(core)?,
             Work::Stop => return flush(core),
         }
     }
@@ -117,7 +117,7 @@ fn write(
 
 /// Runs one step of compaction in a separate transaction. The applied position on disk is
 /// unchanged.
-fn compact_while_idle(core: &StateCore) -> Result<(), StorageError> {
+fn compact_between_flushes(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     let tables = Arc::clone(&core.head().tables);
     let mut meta = tables.meta(tables.read()?.txn())?;

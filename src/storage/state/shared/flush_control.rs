@@ -13,7 +13,7 @@ pub(crate) enum Work {
     /// Flush the changes.
     Flush,
 
-    /// There is nothing to flush, so continue to remove compacted versions.
+    /// No flush is due, so continue to remove compacted versions.
     Compact,
     /// Flush what is left, and exit.
     Stop,
@@ -40,6 +40,8 @@ struct ControlState {
     expedited: bool,
 
     compacting: bool,
+    /// When the flusher began its current step of compaction.
+    step_began: Option<Instant>,
     stopping: bool,
     /// The number of threads that are waiting for the flush lock.
     waiters: u32,
@@ -112,8 +114,13 @@ impl FlushControl {
     }
 
     /// Waits for work. Changes are due `interval` after the first of them.
+    ///
+    /// Compaction uses the time between flushes. While there are writes it takes at most half of
+    /// that time: each step is followed by a pause as long as the step.
     pub(crate) fn wait(&self, interval: Duration) -> Work {
         let mut state = self.lock();
+        let called = clock::monotonic();
+        let pause = state.step_began.take().map_or(Duration::ZERO, |it| called.duration_since(it));
         loop {
             if state.stopping {
                 return Work::Stop;
@@ -123,23 +130,20 @@ impl FlushControl {
                 continue;
             }
             let now = clock::monotonic();
-
-            // While there are writes, compaction advances by one step per flush, so flush more
-            // often.
-            let interval = if state.expedited || state.compacting {
-                interval / COMPACTION_SPEEDUP
-            } else {
-                interval
-            };
+            let interval = if state.expedited { interval / COMPACTION_SPEEDUP } else { interval };
             let wait = match state.dirty_since {
                 Some(since) => interval.checked_sub(now.duration_since(since)),
                 None if state.forced => None,
-                None if state.compacting => return Work::Compact,
                 None => Some(Duration::MAX),
             };
             match wait {
                 Some(wait) if !state.forced && !state.full => {
-                    let wait = wait.min(LONGEST_WAIT);
+                    let pause = pause.saturating_sub(now.duration_since(called));
+                    if state.compacting && (pause.is_zero() || state.dirty_since.is_none()) {
+                        state.step_began = Some(now);
+                        return Work::Compact;
+                    }
+                    let wait = wait.min(if state.compacting { pause } else { LONGEST_WAIT });
                     self.wake.wait_for(&mut state, wait);
                 }
                 _ => {
@@ -159,7 +163,7 @@ impl FlushControl {
     }
 }
 
-/// The factor by which the flush interval is shortened while history is being removed.
+/// The factor by which the flush interval is shortened if the changes include a compaction.
 const COMPACTION_SPEEDUP: u32 = 10;
 
 /// A bound for systems that cannot add [`Duration::MAX`] to their clock; waking early is harmless.
@@ -210,6 +214,16 @@ mod tests {
         assert!(control.stop());
         assert!(!control.stop());
         assert_eq!(control.wait(LONG), Work::Stop);
+    }
+
+    #[test]
+    fn compaction_continues_beside_writes_until_their_flush_is_due() {
+        let control = FlushControl::default();
+        control.set_compacting(true);
+        control.changed(false);
+        assert_eq!([control.wait(LONG), control.wait(LONG)], [Work::Compact; 2]);
+        control.changed(true);
+        assert_eq!(control.wait(LONG), Work::Flush);
     }
 
     #[test]
