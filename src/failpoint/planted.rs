@@ -11,6 +11,8 @@
 pub(crate) enum Fault {
     /// A linearizable read skips the read index.
     StaleReadIndex,
+    /// The vote in a follower's read request confirms the leader, however many voters there are.
+    FollowerVoteSuffices,
     /// Unparseable data at the end of the journal is treated as never acknowledged.
     DroppedJournalTail,
     /// A log block of which only some sectors were written is treated as corrupt.
@@ -45,8 +47,9 @@ pub(crate) enum Fault {
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::StaleReadIndex,
+        Self::FollowerVoteSuffices,
         Self::DroppedJournalTail,
         Self::TornWriteIsDamage,
         Self::NoChecksum,
@@ -66,6 +69,7 @@ impl Fault {
     fn name(self) -> &'static str {
         match self {
             Self::StaleReadIndex => "stale-read-index",
+            Self::FollowerVoteSuffices => "follower-vote-suffices",
             Self::DroppedJournalTail => "dropped-journal-tail",
             Self::TornWriteIsDamage => "torn-write-is-damage",
             Self::NoChecksum => "no-checksum",

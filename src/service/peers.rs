@@ -162,6 +162,9 @@ impl PeerCalls {
                 boxed!(ProposeBatch, self.propose_batch(caller, writes, deadline))
             }
             Request::ReadIndex {} => boxed!(ReadIndex, raft.read_index(caller.node_id, deadline)),
+            Request::ReadIndexVoted { term } => {
+                boxed!(ReadIndexVoted, raft.read_index_voted(caller.node_id, term, deadline))
+            }
             Request::SnapshotOffer { request } => boxed!(SnapshotOffer, snapshots.offer(request)),
             Request::SnapshotChunk { request } => boxed!(SnapshotChunk, snapshots.chunk(request)),
             Request::SnapshotInstall { digest } => {

@@ -179,7 +179,7 @@ impl RaftHandle {
         &self,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        self.parts.reads.read_index_local(deadline).await?;
+        self.parts.reads.read_index_local(None, deadline).await?;
         self.parts.reads.read_barrier(deadline).await
     }
 

@@ -87,7 +87,21 @@ impl RaftPeers {
         caller: NodeId,
         deadline: Instant,
     ) -> Result<Option<LogId>, RequestError> {
-        self.parts.replication.awaited_by(caller, self.parts.reads.read_index_local(deadline)).await
+        self.parts
+            .replication
+            .awaited_by(caller, self.parts.reads.read_index_local(None, deadline))
+            .await
+    }
+
+    /// Like [`read_index`](Self::read_index), for a caller whose last vote was in `term`.
+    pub(crate) async fn read_index_voted(
+        &self,
+        caller: NodeId,
+        term: u64,
+        deadline: Instant,
+    ) -> Result<Option<LogId>, RequestError> {
+        let read_index = self.parts.reads.read_index_local(Some((caller, term)), deadline);
+        self.parts.replication.awaited_by(caller, read_index).await
     }
 
     /// Returns this node's last vote, or `None` if it has never voted.

@@ -214,6 +214,8 @@ calls! {
     propose_batch(writes: Vec<BatchedWrite>) -> BatchOutcomes, bytes = writes.wire_bytes();
     /// Asks the leader for the read index.
     read_index() -> Option<LogId>;
+    /// Asks the leader for the read index, and reports the term of this node's last vote.
+    read_index_voted(term: u64) -> Option<LogId>;
     /// Returns the peer's last vote.
     last_vote() -> Option<Vote>;
     /// Offers a snapshot.

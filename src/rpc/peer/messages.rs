@@ -259,6 +259,7 @@ service_table!(PeerRequest => PeerResponse {
     StreamOpen(least_index)  "stream_open"      Reads,
     StreamRead(request)      "stream_read"      Reads,
     Reaches(node_id)         "reaches"          Reads,
+    ReadIndexVoted(term)     "read_index_voted" Reads,
 });
 
 counts_nothing!(
@@ -431,4 +432,7 @@ pub trait Peer {
     /// Returns whether a member responds on this node's control and append lanes to it. Release 0.4
     /// does not have this call.
     async fn reaches(node_id: NodeId) -> Result<bool, RequestError>;
+    /// Like `read_index`. The caller had voted in no term after `term` when its reads had arrived, so
+    /// the leader need not ask it.
+    async fn read_index_voted(term: u64) -> Result<Option<LogId>, RequestError>;
 }

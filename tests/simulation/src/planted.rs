@@ -19,8 +19,13 @@ struct Planted {
     may_trigger: fn(&Plan) -> bool,
 }
 
-const ALL: [Planted; 11] = [
+const ALL: [Planted; 12] = [
     Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
+    Planted {
+        name: "follower-vote-suffices",
+        seeds: 4_000,
+        may_trigger: |plan| plan.members >= 5 && plan.has(&[Kind::Split], 5 * SECOND),
+    },
     Planted {
         name: "lease-ends-early",
         seeds: 500,

@@ -5,6 +5,9 @@
 //! have needed the votes of another quorum, and any two quorums overlap. So this node has every
 //! entry that was committed until then.
 //!
+//! A follower sends its last vote with its request, which it also makes after its reads have arrived.
+//! With three voters, that vote and the leader's own are a quorum, so the leader asks nobody.
+//!
 //! openraft confirms the same with heartbeats to every member. Those pass through its core task at
 //! both ends and queue behind appends, whereas a vote is read from memory. Heartbeats remain the
 //! fallback for the rare case that the votes are inconclusive: a node that must not vote does not
@@ -26,6 +29,7 @@ use tokio::time::sleep;
 
 use super::Reads;
 use crate::consensus::{TypeConfig, log_id_from_openraft};
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerConnection};
 use crate::types::{LogId, NodeId};
 
@@ -49,19 +53,29 @@ struct Voters(Vec<BTreeSet<NodeId>>);
 
 impl Reads {
     /// Confirms that this node leads. Returns the read index for reads that arrived before this
-    /// call.
-    pub(super) async fn confirm_leadership(&self) -> Result<Option<LogId>, String> {
+    /// call. With `voted`, a member and the term of its last vote, it holds only for the reads that
+    /// arrived before that member looked up the vote.
+    pub(super) async fn confirm_leadership(
+        &self,
+        voted: Option<(NodeId, u64)>,
+    ) -> Result<Option<LogId>, String> {
         let me = self.engine.node().node_id;
         let leading = self.engine.raft().with_raft_state(move |state| Leading::of(state, me)).await;
         let leading = leading.map_err(|fatal| format!("consensus stopped: {fatal}"))?;
         let Leading { term, read_at, voters, others } =
             leading.ok_or_else(|| "this node is not the leader".to_owned())?;
+        let caller = voted.filter(|(_, voted_term)| *voted_term <= term).map(|(id, _)| id);
+        let agreeing = BTreeSet::from_iter(caller.into_iter().chain([me]));
+        if voters.is_quorum(&agreeing) || caller.is_some() && planted(Fault::FollowerVoteSuffices) {
+            return Ok(read_at);
+        }
 
         let peer = |(id, address): (NodeId, String)| {
             (id, self.engine.peers().peer(id, &address, Lane::Control))
         };
         let others: BTreeMap<NodeId, PeerConnection> = others.into_iter().map(peer).collect();
-        let mut order: Vec<NodeId> = others.keys().copied().collect();
+        let mut order: Vec<NodeId> =
+            others.keys().copied().filter(|id| !agreeing.contains(id)).collect();
         // The keys are cached because they may change during the sort.
         order.sort_by_cached_key(|id| others[id].expected());
         let agrees = |id: NodeId| {
@@ -74,7 +88,7 @@ impl Reads {
         let hedge_delay = |id| others[&id].distance().unwrap_or_default() * 2 + HEDGE_DELAY;
         // The next round then queries other voters first.
         let pass_over = |id| others[&id].note_silent();
-        if voters.confirm(me, &order, hedge_delay, agrees, pass_over).await {
+        if voters.confirm(agreeing, &order, hedge_delay, agrees, pass_over).await {
             return Ok(read_at);
         }
         self.confirm_with_heartbeats().await
@@ -123,23 +137,22 @@ impl Voters {
         self.0.iter().all(|voters| 2 * voters.intersection(agreeing).count() > voters.len())
     }
 
-    /// Queries the shortest prefix of `others` that forms a quorum with this node. If one of those
+    /// Queries the shortest prefix of `others` that forms a quorum with `agreeing`. If one of those
     /// disagrees or exceeds `hedge_delay`, it queries the rest. Returns false if a voter disagrees
     /// after that and before a quorum has agreed, because the votes may then be inconclusive.
     async fn confirm<A: Future<Output = (NodeId, bool)>>(
         &self,
-        me: NodeId,
+        mut agreeing: BTreeSet<NodeId>,
         others: &[NodeId],
         hedge_delay: impl Fn(NodeId) -> Duration,
         agrees: impl Fn(NodeId) -> A,
         pass_over: impl Fn(NodeId),
     ) -> bool {
-        let (first, rest) = others.split_at(self.quorum_prefix_len(me, others));
+        let (first, rest) = others.split_at(self.quorum_prefix_len(&agreeing, others));
         let mut rest = rest.iter().copied();
         let mut hedge_timer =
             pin!(sleep(first.last().map_or(Duration::ZERO, |id| hedge_delay(*id))));
         let mut queries: FuturesUnordered<_> = first.iter().copied().map(&agrees).collect();
-        let mut agreeing = BTreeSet::from([me]);
         while !self.is_quorum(&agreeing) {
             let response = tokio::select! {
                 biased;
@@ -160,11 +173,11 @@ impl Voters {
         true
     }
 
-    /// Returns the length of the shortest prefix of `others` that forms a quorum with this node, or
+    /// Returns the length of the shortest prefix of `others` that forms a quorum with `agreeing`, or
     /// the full length if none does.
-    fn quorum_prefix_len(&self, me: NodeId, others: &[NodeId]) -> usize {
+    fn quorum_prefix_len(&self, agreeing: &BTreeSet<NodeId>, others: &[NodeId]) -> usize {
         let decide = |count: &usize| {
-            let agreeing = others[..*count].iter().copied().chain([me]).collect();
+            let agreeing = others[..*count].iter().chain(agreeing).copied().collect();
             self.is_quorum(&agreeing)
         };
         (0..others.len()).find(decide).unwrap_or(others.len())
@@ -195,7 +208,11 @@ mod tests {
             (&[&[1, 2, 3], &[2, 3]], &[2, 3], 2),
             (&[&[2, 3]], &[2], 1),
         ] {
-            assert_eq!(voters(sets).quorum_prefix_len(1, others), enough, "{sets:?} {others:?}");
+            assert_eq!(
+                voters(sets).quorum_prefix_len(&[1].into(), others),
+                enough,
+                "{sets:?} {others:?}"
+            );
         }
         assert!(!voters(&[&[1, 2, 3, 4]]).is_quorum(&BTreeSet::from([1, 2])));
         assert!(!voters(&[&[1, 2, 3], &[4, 5, 6]]).is_quorum(&BTreeSet::from([1, 2, 3])));
@@ -225,7 +242,7 @@ mod tests {
         let passed_over = RefCell::new(Vec::new());
         let pass_over = |id| passed_over.borrow_mut().push(id);
         let began = tokio::time::Instant::now();
-        let confirmed = voters.confirm(1, &ids, |_| HEDGE_DELAY, agrees, pass_over).await;
+        let confirmed = voters.confirm([1].into(), &ids, |_| HEDGE_DELAY, agrees, pass_over).await;
         (confirmed, began.elapsed().as_millis(), passed_over.into_inner())
     }
 

@@ -20,9 +20,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::queue::{ReadQueue, Waiter};
 use super::replication::Replication;
 use crate::actors::raft::engine::{Engine, Leadership};
+use crate::actors::trust::Duty;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError};
-use crate::types::{LogId, RequestError};
+use crate::types::command_format::COMMAND_FORMAT_5;
+use crate::types::{LogId, NodeId, RequestError};
 
 /// How long one round may wait for a leader and a quorum.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,10 +64,14 @@ impl Reads {
     }
 
     /// Confirms this node's leadership and returns the read index. Peers' requests arrive here, and
-    /// are never forwarded.
-    pub async fn read_index_local(&self, deadline: Instant) -> Result<Option<LogId>, RequestError> {
+    /// are never forwarded. `voted` is the caller and the term of its last vote.
+    pub async fn read_index_local(
+        &self,
+        voted: Option<(NodeId, u64)>,
+        deadline: Instant,
+    ) -> Result<Option<LogId>, RequestError> {
         self.engine.trust().check_serves()?;
-        let confirmed = self.confirm_leadership();
+        let confirmed = self.confirm_leadership(voted);
         match timeout_at(deadline, confirmed).await {
             Ok(Ok(read_at)) => Ok(read_at),
             Ok(Err(reason)) => Err(RequestError::Unavailable { reason }),
@@ -93,15 +99,19 @@ impl Reads {
         let attempt_max = ATTEMPT_MIN.max(self.replication.round_trip_max() * 2 + ATTEMPT_MARGIN);
         loop {
             let tried = match self.engine.leadership() {
-                Leadership::Local => match timeout(attempt_max, self.confirm_leadership()).await {
-                    Ok(confirmed) => confirmed,
-                    Err(_) => Err("no quorum responded".to_owned()),
-                },
+                Leadership::Local => {
+                    match timeout(attempt_max, self.confirm_leadership(None)).await {
+                        Ok(confirmed) => confirmed,
+                        Err(_) => Err("no quorum responded".to_owned()),
+                    }
+                }
                 Leadership::Remote { node_id, addr } => {
                     let peer = self.engine.peers().peer(node_id, &addr, Lane::Control);
-                    peer.read_index(attempt_max)
-                        .await
-                        .map_err(|error: PeerCallError| error.to_string())
+                    let read_at = match self.voted_term() {
+                        Some(term) => peer.read_index_voted(term, attempt_max).await,
+                        None => peer.read_index(attempt_max).await,
+                    };
+                    read_at.map_err(|error: PeerCallError| error.to_string())
                 }
                 Leadership::Unknown => Err("no leader is known".to_owned()),
             };
@@ -110,6 +120,14 @@ impl Reads {
                 Err(reason) => self.engine.await_leader(give_up, reason).await?,
             }
         }
+    }
+
+    /// Returns the term of this node's last vote, if it may vote and every member knows the call.
+    fn voted_term(&self) -> Option<u64> {
+        let is_known =
+            self.engine.state().node_registry().borrow().written_format() >= COMMAND_FORMAT_5;
+        let vote = self.engine.log().last_vote()?;
+        (is_known && self.engine.trust().may(Duty::Votes)).then_some(vote.term)
     }
 
     async fn await_applied(&self, read_at: Option<LogId>) -> Result<(), RequestError> {
