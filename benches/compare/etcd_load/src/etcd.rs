@@ -65,6 +65,16 @@ impl Etcd {
         Ok(response.header.map_or(0, |header| header.revision.cast_unsigned()))
     }
 
+    /// Stores pairs in one transaction.
+    pub async fn put_all(&self, pairs: impl Iterator<Item = (Bytes, Bytes)>) -> Result<(), String> {
+        let put = |(key, value)| RequestOp {
+            range: None,
+            put: Some(PutRequest { key, value, lease: 0 }),
+        };
+        let request = TxnRequest { success: pairs.map(put).collect(), ..TxnRequest::default() };
+        self.call("/etcdserverpb.KV/Txn", request).await
+    }
+
     /// Grants a lease of `ttl` seconds and returns its ID.
     pub async fn grant(&self, ttl: i64) -> Result<i64, String> {
         let request = LeaseGrantRequest { ttl };
@@ -146,7 +156,8 @@ impl Etcd {
         self.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await
     }
 
-    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
+    /// Makes a unary call.
+    pub async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
     where
         Q: Message + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,

@@ -4,6 +4,7 @@ mod driver;
 mod etcd;
 mod leases;
 mod messages;
+mod scenarios;
 #[path = "../../load_tool.rs"]
 mod tool;
 mod watches;
@@ -15,6 +16,8 @@ use clap::Parser;
 use driver::{EtcdDriver, Options, WORKLOADS};
 
 /// Loads etcd the way `chainfire bench` loads Chainfire, and prints the same JSON.
+///
+/// `etcd_load scenario --help` lists the measurements that are not a steady load.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(flatten)]
@@ -27,7 +30,24 @@ struct Arguments {
     options: Options,
 }
 
+#[tokio::main(flavor = "current_thread")]
+async fn run_scenario() -> ExitCode {
+    match scenarios::Arguments::parse_from(std::env::args().skip(1)).run().await {
+        Ok(figures) => {
+            println!("{figures}");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            eprintln!("etcd_load: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 fn main() -> ExitCode {
+    if std::env::args().nth(1).is_some_and(|word| word == "scenario") {
+        return run_scenario();
+    }
     let Arguments { task, endpoints, options } = Arguments::parse();
     task.run(
         WORKLOADS,

@@ -243,3 +243,13 @@ pub struct LeaseKeepAliveResponse {
     #[prost(int64, tag = "3")]
     pub ttl: i64,
 }
+
+/// `etcdserverpb.CompactionRequest`.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct CompactionRequest {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// Whether the response waits until the history is removed.
+    #[prost(bool, tag = "2")]
+    pub physical: bool,
+}

@@ -16,7 +16,7 @@ use crate::tool::generator::plan::Plan;
 use crate::tool::generator::replay::Replay;
 use crate::tool::generator::watches::Observer;
 
-const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Creates the watches, spread over the connections. Returns the tasks that read them.
 pub async fn open(etcd: &Etcd, plan: &Plan, observer: &Observer) -> Result<JoinSet<()>, String> {
@@ -69,12 +69,12 @@ pub async fn replay(etcd: &Etcd, replay: &mut Replay) -> Result<(), String> {
 }
 
 /// The request that creates a watch.
-fn create(create: WatchCreateRequest) -> WatchRequest {
+pub fn create(create: WatchCreateRequest) -> WatchRequest {
     WatchRequest { create: Some(create) }
 }
 
 /// Unwraps a response of a watch that must still be open.
-fn expect(response: Result<Option<WatchResponse>, Status>) -> Result<WatchResponse, String> {
+pub fn expect(response: Result<Option<WatchResponse>, Status>) -> Result<WatchResponse, String> {
     match response {
         Ok(Some(response)) if response.canceled => {
             Err(format!("a watch ended: {}", response.cancel_reason))
