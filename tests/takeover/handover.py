@@ -238,6 +238,24 @@ def handover_kills(cluster):
     cluster.check()
 
 
+def both_restarted(cluster):
+    """A member that has voted waits for the elected log, even if its own conversion is complete long before."""
+    cluster.add("abc")
+    cluster.start()
+    first, second, leader = followers_first(cluster)
+    first.server.stop()
+    cluster.check(second, leader)
+    with not_converting(second):
+        replace(cluster, second)
+        replace(cluster, first, "takeover.filled").wait_logged("crash point")
+        cluster.kill()
+        replace(cluster, first).wait_logged(CONVERTED)
+        replace(cluster, second)
+        first.wait_logged(SOURCE)
+    wait_serving(first, second)
+    cluster.check(first, second)
+
+
 def two_offers(cluster):
     """Two of five members wait at different entries. Both convert the third log, and only one becomes the source."""
     cluster.add("abcde")

@@ -28,7 +28,9 @@ use crate::entropy;
 use crate::etcd::database::convert::{ConvertError, Converted, Converter};
 use crate::failpoint::crash_point;
 use crate::runtime::blocking;
-use crate::types::takeover::{Answer, Checkpoint, LogEnd, Offer, Query, Rank, Report};
+use crate::types::takeover::{
+    Answer, Checkpoint, ElectionStep, LogEnd, Offer, Query, Rank, Report,
+};
 
 /// How often a conversion reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -71,7 +73,7 @@ impl Conversion<'_> {
         let (shared, own) = (&self.participant.shared, self.participant.rank());
         let converter = self.begin().await?;
         shared.send_modify(|it| it.verdict = Some(Ok(())));
-        self.wait_for(|it| !it.candidates.is_empty()).await?;
+        self.wait_for(has_log_to_convert).await?;
         let best = shared.borrow().candidates.iter().copied().max().unwrap_or(own);
         let started = Instant::now();
         let decline = |reason: String| {
@@ -214,6 +216,15 @@ impl Conversion<'_> {
                 None => return Err(ConvertError::Cancelled.to_string()),
             }
         }
+    }
+}
+
+/// A member that has voted for another log has no use for its own, so it waits for that member.
+fn has_log_to_convert(shared: &Shared) -> bool {
+    let mut members = shared.peers.values().flatten().chain([&shared.own]);
+    match shared.own.elector.step {
+        ElectionStep::Voted(log) => members.any(|it| it.elector.rank == log),
+        _ => !shared.candidates.is_empty(),
     }
 }
 
