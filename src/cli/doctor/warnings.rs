@@ -54,11 +54,8 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             .as_ref()
             .filter(|_| status.role != NodeRole::Learner)
             .map(|it| (name, is_leader, it.archive.clone()));
-        let incidents = conditions.iter().flat_map(|it| &it.archive_incidents).map(|incident| {
-            let found = format!("{name} found that {incident}").replace(char::is_control, " ");
-            Finding::warning("archive", found, "find the cause, and see 'chainfire snapshot list'")
-        });
-        let incidents = Vec::from_iter(incidents);
+        let incidents = conditions.iter().flat_map(|it| &it.archive_incidents);
+        let incidents = Vec::from_iter(incidents.map(|incident| of_incident(name, incident)));
         let conditions = conditions
             .filter(|_| is_leader)
             .map(|it| of_conditions(&it, survey))
@@ -88,6 +85,11 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
         .flatten()
         .chain(of_archives(&Vec::from_iter(archives.into_iter().flatten())))
         .collect()
+}
+
+fn of_incident(name: &str, incident: &str) -> Finding {
+    let found = format!("{name} found that {incident}").replace(char::is_control, " ");
+    Finding::warning("archive", found, "find the cause, and see 'chainfire snapshot list'")
 }
 
 /// Returns the value, or stores the error in `failure`. A denied permission is not recorded.
