@@ -205,6 +205,11 @@ impl StateStore {
         self.core.space(coming_bytes)
     }
 
+    /// Requests a flush if the state is near `limit`. Returns whether writes must wait for it.
+    pub(crate) fn flush_if_near(&self, used_bytes: u64, limit: u64) -> bool {
+        self.core.flush_if_near(used_bytes, limit)
+    }
+
     /// Measures the space again, because other programs use the disk too. Near this member's limit
     /// or `history_limit`, it also counts some of the history, and returns whether more is left to
     /// count.

@@ -153,6 +153,7 @@ fn execute(command: Command) -> io::Result<bool> {
             let known = REGRESSIONS.lines().filter(|line| regressions && !line.starts_with('#'));
             let known = known
                 .map(|line| line.split(' ').next().and_then(|it| it.parse().ok()).expect("a seed"));
+            let known = known.filter(|seed| !(from..from.saturating_add(seeds)).contains(seed));
             let others = (from..from.saturating_add(seeds)).take_while(|_| begun.elapsed() < limit);
             campaign::search(known.chain(others), twice_every, &tuning)
         }

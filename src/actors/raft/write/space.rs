@@ -52,11 +52,12 @@ struct KnownLimits {
     is_logged: bool,
 }
 
-/// A limit that the leader's state has reached.
+/// A limit that the leader's state has reached, or that its next flush may exceed.
 struct Shortage {
     limit: SpaceLimit,
     used_bytes: u64,
-    since: Instant,
+    /// When the limit was reached, if it was.
+    since: Option<Instant>,
 }
 
 impl Writes {
@@ -77,7 +78,8 @@ impl Writes {
             });
             unrecorded = self.unrecorded_reports().await;
             self.note_reports(&unrecorded);
-            let waits = self.shortage().is_some_and(|it| it.since.elapsed() < WAIT_MAX);
+            let waits =
+                self.shortage().and_then(|it| it.since).is_some_and(|at| at.elapsed() < WAIT_MAX);
             let is_writing =
                 std::mem::replace(&mut applied, self.engine.applied_log_id()) != applied;
             let SpaceUse { used_bytes, limit_bytes, .. } = self.space();
@@ -136,7 +138,7 @@ impl Writes {
     /// and a follower when it reaches its capacity or that of the cluster.
     pub fn space(&self) -> SpaceUse {
         if self.engine.is_leader()
-            && let Some(Shortage { limit, used_bytes, .. }) = self.shortage()
+            && let Some(Shortage { limit, used_bytes, since: Some(_) }) = self.shortage()
         {
             return SpaceUse { used_bytes, limit_bytes: limit.bytes, is_full: true };
         }
@@ -184,7 +186,8 @@ impl Writes {
             self.shortage().filter(|_| operation.adds_data())
         {
             let node_id = limit.node_id;
-            if since.elapsed() >= WAIT_MAX || limit.cause == SpaceCause::Alarm {
+            if since.is_some_and(|at| at.elapsed() >= WAIT_MAX) || limit.cause == SpaceCause::Alarm
+            {
                 // The rejection is final, so it must not come from a deposed leader.
                 if !self.members.view().leads_a_quorum() {
                     let reason = "this node is low on disk space and reaches no quorum".to_owned();
@@ -220,7 +223,10 @@ impl Writes {
         let is_full = space.used_bytes >= limit.bytes;
         known.full_since = is_full.then(|| known.full_since.unwrap_or_else(Instant::now));
         known.is_logged &= is_full;
-        Some(Shortage { limit, used_bytes: space.used_bytes, since: known.full_since? })
+        let shortage = Shortage { limit, used_bytes: space.used_bytes, since: known.full_since };
+        drop(known);
+        (is_full || self.engine.state().flush_if_near(space.used_bytes, limit.bytes))
+            .then_some(shortage)
     }
 
     /// Rejects a delete whose tombstones do not fit on this disk, because it could neither finish

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::StateCore;
 use crate::storage::StorageError;
-use crate::storage::budget::NEGLIGIBLE_PARTS;
+use crate::storage::budget::{NEGLIGIBLE_PARTS, entries_growth, snapshot_fits};
 use crate::storage::state::shared::history_count::HistoryCount;
 use crate::storage::state::shared::space::Space;
 
@@ -14,17 +14,21 @@ const OFFLOADED_BATCHES: u32 = 256;
 
 impl StateCore {
     /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
-    ///
-    /// Unflushed changes may take several times their estimate on disk, so near the limit this
-    /// triggers an early flush.
     pub(crate) fn space(&self, coming_bytes: u64) -> Space {
-        let unflushed_bytes = self.unflushed_bytes() as u64;
-        let space = self.measured.space(unflushed_bytes + coming_bytes);
-        let left_bytes = space.budget.limit.saturating_sub(space.used_bytes);
-        if unflushed_bytes > (left_bytes / 4).max(space.used_bytes / NEGLIGIBLE_PARTS) {
+        let space = self.measured.space(self.unflushed_bytes() as u64 + coming_bytes);
+        self.flush_if_near(space.used_bytes, space.budget.limit);
+        space
+    }
+
+    /// Unflushed changes may take several times their estimate on disk, so they are flushed early
+    /// near a limit. Returns whether they could take the state well beyond it.
+    pub(crate) fn flush_if_near(&self, used_bytes: u64, limit: u64) -> bool {
+        let (unflushed, left) = (self.unflushed_bytes() as u64, limit.saturating_sub(used_bytes));
+        let is_near = unflushed > (left / 4).max(used_bytes / NEGLIGIBLE_PARTS);
+        if is_near {
             self.request_flush();
         }
-        space
+        is_near && !snapshot_fits(used_bytes + entries_growth(unflushed), limit)
     }
 
     /// Returns the last measurement, which does not include unflushed changes.
