@@ -89,6 +89,17 @@ result_line() {
     printf '%-14s %-6s %6d s %7d s%s\n' "$1" "$result" "$wall" "$processor" "${note:+  $note}"
 }
 
+# repeat_failures STEP...: the output of a failed step may be thousands of lines above the report.
+repeat_failures() {
+    local step
+    for step in "$@"; do
+        if [[ -f $CI_RUN/$step.log && $(result_line "$step") == *FAILED* ]]; then
+            printf '\n=== end of the output of %s\n' "$step"
+            { grep -a -m 5 -A 3 ' panicked at ' "$CI_RUN/$step.log" || true; tail -n 12 "$CI_RUN/$step.log"; } | cut -c -300
+        fi
+    done
+}
+
 # report STEP...
 report() {
     local step table failed others
@@ -139,5 +150,6 @@ run_tier() {
     restore_dependencies
     run_steps "${pending[@]}"
     [ $# -gt 1 ] || save_dependencies
+    repeat_failures "${steps[@]}"
     report "${steps[@]}"
 }

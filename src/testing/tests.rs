@@ -53,7 +53,7 @@ async fn use_everything(cluster: &Cluster, directory: &Path) {
     let mut watch = client.watch(KeyRange::single("leased")).await.unwrap();
     eventually("a put with a lease", async || {
         let (ttl, start) = (Duration::from_secs(3), tokio::time::Instant::now());
-        let lease = client.leases().grant(ttl).await.unwrap().id;
+        let lease = eventually("a lease", async || client.leases().grant(ttl).await.ok()).await.id;
         eventually("a renewal", async || client.leases().keep_alive([lease]).await.ok()).await;
         match client.put("leased", "value").lease(lease).await {
             // On a busy machine the lease can expire first.

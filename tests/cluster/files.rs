@@ -56,9 +56,9 @@ fn a_nodes_files_are_private_regardless_of_the_umask_and_the_directory_mode() {
     let data_dir = parent.path().join("data");
     fs::create_dir(&data_dir).expect("created");
     fs::set_permissions(&data_dir, fs::Permissions::from_mode(0o777)).expect("open to all");
-    let node = start(&data_dir);
+    // A running node could rename a file between its listing and the read of its mode.
+    drop(start(&data_dir));
     assert_eq!(open_to_others(&data_dir), Vec::<String>::new());
-    drop(node);
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Defragmentation returns free space to the file system while reads and writes continue.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chainfire::machine::StateView;
 use chainfire::storage::{DefragmentError, StateStore};
 use chainfire::types::{KeyRange, Operation};
-use chainfire::wait::wait_for;
+use chainfire::wait::{eventually, wait_for};
 use tempfile::TempDir;
 
 use crate::storage_state::crashes::{apply_up_to, assert_writable, crash, verify_state};
@@ -40,20 +42,22 @@ async fn the_file_shrinks_while_others_read_and_write() {
     let everything = KeyRange::all();
     let old = store.view().unwrap();
     let seen = pairs(&old, &everything, old.revision());
+    let copies = Arc::new(AtomicUsize::new(0));
     let writer = {
-        let store = store.clone();
+        let (store, copies) = (store.clone(), Arc::clone(&copies));
         tokio::spawn(async move {
-            for _ in 0..150 {
+            // However fast it is, the writer outlasts two copies.
+            for round in 0..150 {
+                let is_due = async || (copies.load(Ordering::Relaxed) >= round / 50).then_some(());
+                eventually("a defragmentation", is_due).await;
                 apply_up_to(&store, next_index(&store) + 10).await;
             }
         })
     };
-    let mut times = 0;
     while !writer.is_finished() {
         store.defragment().await.unwrap();
-        times += 1;
+        copies.fetch_add(1, Ordering::Relaxed);
     }
-    assert!(times > 1, "nothing was written meanwhile");
     writer.await.unwrap();
     assert_eq!(pairs(&old, &everything, old.revision()), seen);
     assert_eq!(verify_state(&store), Some(1_699));
