@@ -28,6 +28,9 @@ pub const ETCD_VERSION: &str = "3.6.14";
 /// Its minor release, which etcd calls the cluster version and the storage version.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
+/// How long a node tries to catch up before it responds from its own state.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The maximum number of passwords that are verified concurrently.
 const LOGINS_MAX: usize = 2;
 
@@ -76,6 +79,8 @@ pub struct ApiParts {
     pub authorities: Vec<String>,
     /// The timeout of a call whose client sets no deadline.
     pub timeout: Duration,
+    /// How long the read of a health check may take.
+    pub ready_timeout: Duration,
     /// The maximum size of the response to a range.
     pub range_bytes_max: u64,
     /// The section `[etcd_api]`.
@@ -103,6 +108,7 @@ pub struct Api {
     /// The rules for verifying signed requests.
     pub(super) signature_rules: VerifyRules,
     pub(super) timeout: Duration,
+    pub(super) ready_timeout: Duration,
     pub(super) range_bytes_max: u64,
     pub(super) config: EtcdApiConfig,
     pub(super) trusted: Option<Trusted>,
@@ -160,6 +166,7 @@ impl Api {
             range_bytes_max,
             tokens: Tokens::new(Duration::from_secs(config.token_ttl_s)),
             config,
+            ready_timeout: parts.ready_timeout,
             trusted: parts.trusted,
             snapshots: parts.snapshots,
             portable_snapshots: parts.portable_snapshots,
@@ -255,7 +262,7 @@ impl Api {
     /// quorum.
     pub(super) async fn try_to_catch_up(&self, context: &Context) {
         if self.service.has_leader() {
-            self.service.catch_up((context.within / 2).min(super::health::READ_TIMEOUT)).await;
+            self.service.catch_up((context.within / 2).min(CATCH_UP_TIMEOUT)).await;
         }
     }
 

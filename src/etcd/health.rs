@@ -18,9 +18,6 @@ use super::failure::Failure;
 use super::message::{Requests, Responses};
 use crate::actors::watch::StreamFault;
 
-/// How long the read of a check may take.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// How often a stream polls for a change of the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -37,7 +34,8 @@ pub(super) async fn check(
 
 /// Returns whether a linearizable read succeeds and the member list has this node's URLs.
 pub(super) async fn is_serving(api: &Api) -> bool {
-    api.service.await_published(READ_TIMEOUT).await && api.service.catch_up(READ_TIMEOUT).await
+    api.service.await_published(api.ready_timeout).await
+        && api.service.catch_up(api.ready_timeout).await
 }
 
 /// Streams the current status and every change to it. A stopping node sends `NOT_SERVING` last.

@@ -179,12 +179,15 @@ impl Plan {
             time("grpc-keepalive-interval")?.unwrap_or(KEEPALIVE.0).min(KEEPALIVE_MAX),
             time("grpc-keepalive-timeout")?.unwrap_or(KEEPALIVE.1).min(KEEPALIVE_MAX),
         ));
-        // etcd derives the shortest lease and the timeout of a request from its election timeout.
+        // etcd derives the shortest lease and the timeouts of requests and probes from its election timeout.
         let election_ms = given.number("election-timeout")?.unwrap_or(0).min(ELECTION_MS_MAX);
         mode.lease_ttl_min_s = (election_ms * 3 / 2).div_ceil(1_000).cast_signed();
         let timeout_ms = &mut config.http.request_timeout_ms;
         if *timeout_ms == defaults.http.request_timeout_ms {
             *timeout_ms = (5_000 + 2 * election_ms).max(*timeout_ms);
+        }
+        if config.http.ready_timeout_ms == defaults.http.ready_timeout_ms {
+            config.http.ready_timeout_ms = (5_000 + 2 * election_ms.max(1_000)).min(*timeout_ms);
         }
         // etcd serves serializable reads however long it has had no leader.
         if config.limits.stale_reads_max_ms == defaults.limits.stale_reads_max_ms {

@@ -123,7 +123,7 @@ async fn sorted(
 }
 
 /// Spawns a task that produces the parts of a response as fast as the client reads them. It stops
-/// if the client reads nothing for `within`.
+/// if the client reads nothing for `within` while no other permit is left.
 fn spawn_producer(
     tasks: &Tasks,
     parts: impl Stream<Item = Result<Bytes, Failure>> + Send + 'static,
@@ -132,12 +132,16 @@ fn spawn_producer(
 ) -> Receiver<Result<Bytes, Failure>> {
     let (send, receive) = mpsc::channel(1);
     tasks.run_request("etcd-range", async move {
-        let _permit = permit;
         let mut parts = parts.boxed();
         while let Some(part) = parts.next().await {
-            if !matches!(timeout(within, send.send(part)).await, Ok(Ok(()))) {
-                return;
-            }
+            let slot = loop {
+                match timeout(within, send.reserve()).await {
+                    Ok(Ok(slot)) => break slot,
+                    Err(_) if permit.semaphore().available_permits() > 0 => {}
+                    _ => return,
+                }
+            };
+            slot.send(part);
         }
     });
     receive
@@ -210,6 +214,19 @@ mod tests {
             let page = RangeResponse { kvs: vec![kv], ..RangeResponse::default() };
             let measured = pair_bytes(b"key", &version, value_bytes);
             assert_eq!(measured, pairs(page).encoded_len() as u64, "{value_bytes} {number}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_may_pause_unless_its_permit_is_needed() {
+        for (permits, expected) in [(2, vec![true, true]), (1, vec![true, false])] {
+            let semaphore = std::sync::Arc::new(tokio::sync::Semaphore::new(permits));
+            let (tasks, permit) = (Tasks::default(), semaphore.acquire_owned().await.unwrap());
+            let parts = futures_util::stream::iter(["a", "b"].map(|it| Ok(Bytes::from(it))));
+            let parts = spawn_producer(&tasks, parts, permit, Duration::from_secs(1));
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            let passed: Vec<_> = with_exact_length(2, parts).map(|it| it.is_ok()).collect().await;
+            assert_eq!(passed, expected);
         }
     }
 

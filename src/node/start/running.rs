@@ -259,6 +259,7 @@ impl Running {
             keyring: self.actors.handles.auth.keyring().cloned(),
             authorities: authorities.collect(),
             timeout: Duration::from_millis(config.http.request_timeout_ms),
+            ready_timeout: Duration::from_millis(config.http.ready_timeout_ms),
             range_bytes_max: config.etcd.range_bytes_max,
             config: config.etcd_api.clone(),
             trusted,
