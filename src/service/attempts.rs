@@ -107,7 +107,7 @@ impl Attempts<'_> {
     /// An attempt is never abandoned under the same leader. The state may keep only the revision of
     /// a large response, so a second attempt could return less than the first.
     async fn superseded(&self, deadline: Instant) {
-        let term = || self.session.backend.raft.progress().term;
+        let term = || self.session.backend.raft.term();
         let began = term();
         loop {
             sleep_until(deadline.min(Instant::now() + LEADER_POLL)).await;

@@ -344,7 +344,7 @@ impl FrontEnd {
 
     /// Returns whether this node knows a leader.
     pub fn has_leader(&self) -> bool {
-        self.backend.raft.progress().leader_id.is_some()
+        self.backend.raft.recent_leader().is_some()
     }
 
     /// Returns this node's local health condition.
@@ -396,7 +396,7 @@ impl FrontEnd {
     /// Returns what the headers of responses contain.
     pub fn header(&self) -> NodeHeader {
         let node = self.backend.raft.node();
-        let term = self.backend.raft.progress().term;
+        let term = self.backend.raft.term();
         NodeHeader { cluster_id: node.cluster_id, node_id: node.node_id, term }
     }
 

@@ -12,6 +12,7 @@ use openraft::errors::Fatal;
 use tokio::time::{Instant, timeout_at};
 
 use super::machine::Machine;
+use super::server_watch::ServerWatch;
 use crate::actors::exit::ExitReason;
 use crate::actors::trust::Trust;
 use crate::consensus::{TypeConfig, vote_from_openraft};
@@ -34,10 +35,6 @@ const LEADER_POLL: Duration = Duration::from_millis(25);
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 /// openraft with our types.
 pub(super) type Raft = openraft::Raft<TypeConfig, Machine>;
-/// openraft's slowly changing metrics, such as the leader and the membership.
-pub(super) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
-/// A subscription to [`ServerMetrics`].
-pub(super) type ServerWatch = openraft::alias::WatchReceiverOf<TypeConfig, ServerMetrics>;
 
 /// The identity of this node.
 #[derive(Clone, Debug)]
@@ -81,7 +78,15 @@ impl Engine {
         state: StateStore,
         peers: PeerConnections,
     ) -> Self {
-        Self { node, trust, server: raft.server_metrics(), raft, log, state, peers }
+        Self {
+            node,
+            trust,
+            server: ServerWatch::new(raft.server_metrics()),
+            raft,
+            log,
+            state,
+            peers,
+        }
     }
 
     pub(super) fn node(&self) -> &NodeDescription {
@@ -132,7 +137,8 @@ impl Engine {
 
     /// Returns the vote by which this node leads, or `None` if it is not the leader.
     pub(super) fn leading_vote(&self) -> Option<Vote> {
-        let metrics = self.metrics();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
         let vote = vote_from_openraft(&metrics.vote);
         let leads = metrics.current_leader == Some(self.node.node_id);
         (leads && vote.committed && vote.node_id == self.node.node_id).then_some(vote)
@@ -166,7 +172,7 @@ impl Engine {
             return Err(RequestError::Unavailable { reason });
         }
         let mut server = self.server.clone();
-        drop(server.borrow_and_update());
+        server.update();
         let poll = give_up.min(Instant::now() + LEADER_POLL);
         match timeout_at(poll, server.changed()).await {
             Ok(Err(_)) => {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::engine::{NodeDescription, ServerWatch};
+use super::engine::NodeDescription;
+use super::server_watch::ServerWatch;
 use super::start::Parts;
 use super::write::Proposals;
 use crate::actors::trust::Trust;
@@ -304,7 +304,7 @@ impl LeadershipWatch {
     /// Waits until the node's leadership equals `leads`, which may already be the case. Returns
     /// false if consensus has stopped.
     pub async fn until(&mut self, leads: bool) -> bool {
-        while (self.server.borrow_and_update().current_leader == Some(self.node_id)) != leads {
+        while (self.server.update().current_leader == Some(self.node_id)) != leads {
             if self.server.changed().await.is_err() {
                 return false;
             }

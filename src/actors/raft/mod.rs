@@ -32,6 +32,7 @@ mod observed;
 mod peers;
 mod read;
 mod replication;
+mod server_watch;
 mod start;
 mod status;
 mod store_id;

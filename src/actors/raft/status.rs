@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
 
 use super::handle::RaftHandle;
 use crate::clock::wall;
@@ -28,6 +29,16 @@ pub struct Progress {
 }
 
 impl RaftHandle {
+    /// Returns this node's term.
+    pub(crate) fn term(&self) -> u64 {
+        self.parts.engine.raft().metrics().borrow_watched().current_term
+    }
+
+    /// Returns the leader, if it was heard from recently.
+    pub(crate) fn recent_leader(&self) -> Option<NodeId> {
+        self.parts.engine.leader_id().filter(|_| self.parts.election.has_recent_leader())
+    }
+
     /// Returns this node's role, term and log positions.
     pub fn progress(&self) -> Progress {
         let metrics = self.parts.engine.metrics();

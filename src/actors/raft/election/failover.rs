@@ -30,12 +30,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::Election;
-use crate::actors::raft::engine::ServerMetrics;
+use crate::actors::raft::server_watch::ServerMetrics;
 use crate::actors::trust::Duty;
 use crate::clock::monotonic;
 use crate::consensus::{RaftVote, log_id_from_openraft, vote_from_openraft};
@@ -97,7 +96,7 @@ impl Election {
         let mut voted = (*server.borrow_watched().vote.leader_id(), monotonic());
         let (mut led, mut saving) = (false, self.engine.log().saving_vote());
         loop {
-            let seen = server.borrow_and_update().clone();
+            let seen = server.update().clone();
             let leads = seen.state == ServerState::Leader;
             if std::mem::replace(&mut led, leads) && !leads {
                 // Restart the timer, so that a leader that has just stepped down does not campaign

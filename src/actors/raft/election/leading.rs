@@ -10,7 +10,6 @@
 
 use std::sync::Arc;
 
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::Election;
@@ -38,7 +37,7 @@ impl Election {
         let next_leader = async {
             self.engine.raft().trigger().transfer_leader(to).await.ok()?;
             loop {
-                let seen = server.borrow_and_update().clone();
+                let seen = server.update().clone();
                 match seen.current_leader {
                     Some(leader) if leader != me || seen.vote != before => return Some(leader),
                     _ => server.changed().await.ok()?,

@@ -1,7 +1,6 @@
 //! Handles vote requests and leadership transfers from peers. Each request is converted for
 //! openraft, and its response is converted back.
 
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft;
 use openraft::raft::TransferLeaderRequest as RaftTransferLeaderRequest;
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use openraft::async_runtime::WatchReceiver as _;
 
 use super::RaftMembers;
 use crate::rpc::peer::Lane;

@@ -12,7 +12,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
@@ -58,7 +57,7 @@ impl Writes {
         let mut keys = STEP_KEYS_MIN;
         loop {
             let next = deletes.borrow_and_update().open.first().map(|staged| staged.revision);
-            drop(server.borrow_and_update());
+            server.update();
             match next {
                 Some(revision) if self.engine.leadership() == Leadership::Local => {
                     let taken = self.delete_step(revision, keys).await;

@@ -9,7 +9,6 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -67,7 +66,7 @@ impl Writes {
         let state = self.engine.state();
         let (mut registry, mut unrecorded) = (state.node_registry(), SpaceReports::new());
         loop {
-            drop(server.borrow_and_update());
+            server.update();
             registry.mark_unchanged();
             // The recorded reports take effect without waiting for the disk or for a peer.
             self.note_reports(&unrecorded);
