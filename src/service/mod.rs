@@ -60,3 +60,4 @@ pub use rate_limit::RateLimit;
 pub use reads::{RangeSizeRequest, SortedRangeRequest};
 pub use session::Session;
 pub use watch::Watcher;
+pub(crate) use watch::{Deliveries, Delivery};

@@ -24,6 +24,7 @@ mod etcd_limits;
 mod etcd_members;
 mod etcd_monitoring;
 mod etcd_range_stream;
+mod etcd_shared_watches;
 mod etcd_sizes;
 mod etcd_streams;
 mod failover;

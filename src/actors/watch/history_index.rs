@@ -23,7 +23,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// The amount of history in one part.
 const PART_BYTES: usize = 2 << 20;
 /// The memory that a part or one of its keys takes, besides the key itself.
-const OVERHEAD_BYTES: usize = 128;
+const OVERHEAD_BYTES: usize = 64;
 
 /// The index of one node.
 #[derive(Default)]

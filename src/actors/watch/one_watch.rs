@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -211,6 +211,37 @@ impl Watch {
     /// meanwhile.
     pub(super) fn catch_up(&self) {
         self.progress().position = Position::InSync(VecDeque::new());
+    }
+
+    /// Returns whether both watches get the same events from any revision.
+    pub(crate) fn selects_same(&self, other: &Self) -> bool {
+        let options = |it: &Self| {
+            let previous_from = it.prev_kv.then(|| it.compacted_at_start.load(Ordering::Relaxed));
+            (previous_from, it.skip_puts, it.skip_deletes)
+        };
+        options(self) == options(other) && self.range == other.range
+    }
+
+    /// Returns what [`next_touched`](Self::next_touched) would, without removing it.
+    pub(crate) fn first_touched(&self) -> Option<u64> {
+        match &self.progress().position {
+            Position::InSync(touched) => touched.front().copied(),
+            Position::Behind(_) => None,
+        }
+    }
+
+    /// Removes the revisions up to `last`, if the watch is in sync and its next one is `first`.
+    pub(crate) fn take_touched(self: &Arc<Self>, first: u64, last: u64) -> bool {
+        let mut progress = self.progress();
+        let Position::InSync(touched) = &mut progress.position else { return false };
+        if touched.front() != Some(&first) {
+            return false;
+        }
+        touched.drain(..touched.partition_point(|revision| *revision <= last));
+        if !touched.is_empty() {
+            self.queue(progress);
+        }
+        true
     }
 
     /// Removes and returns the next revision that touched the watch. Returns `None` if there is

@@ -16,7 +16,7 @@
 //! - A stream stays open after the client closes its sending side.
 //! - Events are read from the store only as fast as the client reads them.
 
-mod fragments;
+mod encoded;
 mod outbox;
 mod stream;
 
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use super::Api;
 use super::context::Context;
 use super::message::{Requests, Responses};
-use super::wire::etcdserverpb::{WatchRequest, WatchResponse};
+use super::wire::etcdserverpb::WatchRequest;
 use outbox::Outbox;
 use stream::WatchStream;
 
@@ -34,7 +34,7 @@ pub(super) fn watch(
     api: Arc<Api>,
     context: Context,
     requests: Requests<WatchRequest>,
-) -> Responses<WatchResponse> {
+) -> Responses<encoded::Response> {
     let (outbox, responses) = Outbox::new();
     api.service
         .tasks()

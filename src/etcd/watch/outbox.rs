@@ -6,16 +6,16 @@ use futures_util::StreamExt;
 use futures_util::stream::{iter, unfold};
 use tokio::sync::mpsc;
 
+use super::encoded::Response;
 use crate::etcd::failure::Failure;
 use crate::etcd::message::Responses;
-use crate::etcd::wire::etcdserverpb::WatchResponse;
 
 /// A batch is passed on once it has about this many bytes.
 const BATCH_BYTES: usize = 64 * 1_024;
-/// The size that is counted for a response or a pair, besides keys and values.
+/// The size that is counted for a response, besides its events.
 const OVERHEAD_BYTES: usize = 64;
 
-type Batch = Vec<Result<WatchResponse, Failure>>;
+type Batch = Vec<Result<Response, Failure>>;
 
 /// The stream has closed.
 pub(super) struct StreamClosed;
@@ -29,17 +29,17 @@ pub(super) struct Outbox {
 
 impl Outbox {
     /// Returns an outbox and the connection's end of it. One batch can wait between them.
-    pub(super) fn new() -> (Self, Responses<WatchResponse>) {
+    pub(super) fn new() -> (Self, Responses<Response>) {
         let (send, receive) = mpsc::channel(1);
         let batches = unfold(receive, async |mut receive| Some((receive.recv().await?, receive)));
         (Self { send, batch: Vec::new(), bytes: 0 }, batches.flat_map(iter).boxed())
     }
 
     /// Adds a response. Waits for the connection if that fills the batch.
-    pub(super) async fn push(&mut self, response: WatchResponse) -> Result<(), StreamClosed> {
-        let pairs = response.events.iter().flat_map(|event| event.kv.iter().chain(&event.prev_kv));
-        let bytes: usize = pairs.map(|it| it.key.len() + it.value.len() + OVERHEAD_BYTES).sum();
-        self.bytes += bytes + response.cancel_reason.len() + OVERHEAD_BYTES;
+    pub(super) async fn push(&mut self, response: impl Into<Response>) -> Result<(), StreamClosed> {
+        let response: Response = response.into();
+        let bytes: usize = response.events.iter().map(|events| events.len()).sum();
+        self.bytes += bytes + response.head.cancel_reason.len() + OVERHEAD_BYTES;
         self.batch.push(Ok(response));
         if self.bytes < BATCH_BYTES { Ok(()) } else { self.flush().await }
     }

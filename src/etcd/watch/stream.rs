@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;
 
-use super::fragments::split_into_fragments;
+use super::encoded::{EncodedEvents, Response};
 use super::outbox::{Outbox, StreamClosed};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
@@ -20,9 +20,8 @@ use crate::etcd::message::Requests;
 use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::rpc::api;
-use crate::service::{Caller, EndsOn, Watcher};
-use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, WatchUpdate};
+use crate::service::{Caller, Deliveries, Delivery, EndsOn, Watcher};
+use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchUpdate};
 
 /// The approximate number of bytes that are read for one response.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
@@ -151,11 +150,11 @@ impl WatchStream {
     }
 
     /// Returns a future for the next updates of the watches.
-    fn updates(&self) -> BoxFuture<'static, Result<api::WatchResponse, RequestError>> {
+    fn updates(&self) -> BoxFuture<'static, Result<Deliveries, RequestError>> {
         match &self.watcher {
             Ok(watcher) => {
                 let (watcher, wait) = (Arc::clone(watcher), IDLE_MAX.min(self.progress_every / 4));
-                Box::pin(async move { watcher.next(wait, UPDATE_BYTES).await })
+                Box::pin(async move { watcher.next_deliveries(wait, UPDATE_BYTES).await })
             }
             Err(_) => Box::pin(std::future::pending()),
         }
@@ -320,16 +319,17 @@ impl WatchStream {
 
     async fn on_updated(
         &mut self,
-        updated: Result<api::WatchResponse, RequestError>,
+        updated: Result<Deliveries, RequestError>,
     ) -> Result<(), StreamClosed> {
-        let api::WatchResponse { updates, progress_revision } = match updated {
+        let Deliveries { updates, progress_revision } = match updated {
             Ok(response) => response,
             Err(error) => return self.outbox.end(self.api.watcher_failure(error)).await,
         };
-        for update in updates {
+        for Delivery { update, also_to } in updates {
             match update {
                 WatchUpdate::Events { id, events, .. } => {
-                    self.send_events(id.cast_signed(), events, progress_revision).await?;
+                    let ids = std::iter::once(id).chain(also_to);
+                    self.send_events(ids, EncodedEvents::new(events), progress_revision).await?;
                 }
                 WatchUpdate::Ended { id, reason } => {
                     self.on_ended(id.cast_signed(), reason).await?;
@@ -343,31 +343,27 @@ impl WatchStream {
         self.outbox.flush().await
     }
 
-    /// Sends a watch the events of one or more complete revisions. If no further events are
-    /// pending, `reached` is the revision up to which all watches are then in sync.
+    /// Sends the same events to several watches. If no further events are pending, `reached` is the
+    /// revision up to which all watches are then in sync.
     async fn send_events(
         &mut self,
-        id: i64,
-        events: Vec<WatchEvent>,
+        ids: impl Iterator<Item = u64>,
+        EncodedEvents { last, fragments }: EncodedEvents,
         reached: Option<u64>,
     ) -> Result<(), StreamClosed> {
-        // The watch may have been cancelled meanwhile.
-        let Some(state) = self.watches.get_mut(&id) else { return Ok(()) };
-        state.last_sent = Instant::now();
-        let last = events.last().map_or(0, |event| event.kv.mod_revision);
-        let is_history = last < state.created_at;
-        let revision = reached.filter(|_| is_history).unwrap_or(last);
-        let response = WatchResponse {
-            header: self.api.header(revision),
-            watch_id: id,
-            events: events.into_iter().map(convert::event).collect(),
-            ..Default::default()
-        };
-        if !state.allows_fragments {
-            return self.outbox.push(response).await;
-        }
-        for part in split_into_fragments(response) {
-            self.outbox.push(part).await?;
+        let (now, header) = (Instant::now(), self.api.header(last));
+        for watch_id in ids.map(u64::cast_signed) {
+            // The watch may have been cancelled meanwhile.
+            let Some(state) = self.watches.get_mut(&watch_id) else { continue };
+            state.last_sent = now;
+            let is_history = last < state.created_at;
+            let header = reached.filter(|_| is_history).map_or(header, |it| self.api.header(it));
+            let mut parts = fragments.chunks(if state.allows_fragments { 1 } else { usize::MAX });
+            while let Some(events) = parts.next() {
+                let fragment = parts.len() > 0;
+                let head = WatchResponse { header, watch_id, fragment, ..Default::default() };
+                self.outbox.push(Response { head, events: events.to_vec() }).await?;
+            }
         }
         Ok(())
     }

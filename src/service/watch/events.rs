@@ -35,9 +35,11 @@ impl ResponseSpace {
         self.bytes < self.bytes_max
     }
 
-    /// Counts events that are known to fit.
-    pub(super) fn take_all(&mut self, events: &[WatchEvent]) {
-        self.bytes += events.iter().map(|event| event.wire_bytes()).sum::<usize>();
+    /// Counts events that are known to fit, and returns their size.
+    pub(super) fn take_all(&mut self, events: &[WatchEvent]) -> usize {
+        let bytes = events.iter().map(|event| event.wire_bytes()).sum::<usize>();
+        self.bytes += bytes;
+        bytes
     }
 
     /// Returns this space with at most `bytes` left.
@@ -50,9 +52,8 @@ impl ResponseSpace {
         self.bytes += END_BYTES;
     }
 
-    /// Counts an event if it fits, and returns whether it does.
-    fn take(&mut self, event: &WatchEvent) -> bool {
-        let bytes = event.wire_bytes();
+    /// Counts `bytes` if they fit, and returns whether they do.
+    pub(super) fn take(&mut self, bytes: usize) -> bool {
         let fits = self.bytes == 0 || self.bytes + bytes <= self.bytes_max;
         self.bytes += if fits { bytes } else { 0 };
         fits
@@ -114,7 +115,7 @@ pub(super) fn select_events<'a>(
         if let Some(view) = view.filter(|_| watch.prev_kv) {
             change.prev_kv = previous(view, &change)?;
         }
-        if !space.take(&change) {
+        if !space.take(change.wire_bytes()) {
             return Ok(Selection {
                 events: selected,
                 next: Some(revision_of(event)),

@@ -15,6 +15,7 @@
 //! - If an update is built but not delivered, all watches of the caller are lost. A caller that
 //!   abandons a call must recreate them, each from its last position.
 
+mod delivery;
 mod events;
 mod reading;
 mod whole_revisions;
@@ -43,6 +44,8 @@ use crate::types::import::IN_PROGRESS;
 use crate::types::{
     CreateWatch, KeyRange, RangeRequest, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
+use delivery::Shareable;
+pub(crate) use delivery::{Deliveries, Delivery};
 use events::{ResponseSpace, WatchStep};
 use whole_revisions::WholeRevisions;
 
@@ -292,6 +295,15 @@ impl Watcher {
         wait: Duration,
         bytes_max: usize,
     ) -> Result<WatchResponse, RequestError> {
+        self.next_deliveries(wait, bytes_max).await.map(WatchResponse::from)
+    }
+
+    /// Like [`next`](Self::next), without a copy of the events for each watch.
+    pub(crate) async fn next_deliveries(
+        &self,
+        wait: Duration,
+        bytes_max: usize,
+    ) -> Result<Deliveries, RequestError> {
         let mut auth_views = self.waiting.try_lock().map_err(|_| RequestError::Invalid {
             reason: "another call on this connection is already waiting for watch updates"
                 .to_owned(),
@@ -310,7 +322,7 @@ impl Watcher {
                     auth_views.mark_changed();
                 }
                 if !updates.is_empty() {
-                    return Ok(WatchResponse { updates, progress_revision: None });
+                    return Ok(Deliveries { updates, progress_revision: None });
                 }
             }
             let updates = self.take(&mut watches, bytes_max).await?;
@@ -318,7 +330,7 @@ impl Watcher {
             let progress_revision = self.progress();
             drop(watches);
             if !updates.is_empty() || self.report_requested.swap(false, Ordering::Relaxed) {
-                return Ok(WatchResponse { updates, progress_revision });
+                return Ok(Deliveries { updates, progress_revision });
             }
             tokio::select! {
                 () = self.ready.notify.notified() => {}
@@ -329,14 +341,14 @@ impl Watcher {
                 }
                 fault = &mut fault => return Err(fault.into()),
                 () = sleep_until(deadline) => {
-                    return Ok(WatchResponse { updates, progress_revision });
+                    return Ok(Deliveries { updates, progress_revision });
                 }
             }
         }
     }
 
     /// Cancels a bounded number of the watches whose read permission was revoked.
-    fn end_unauthorized(&self, watches: &mut Watches) -> Vec<WatchUpdate> {
+    fn end_unauthorized(&self, watches: &mut Watches) -> Vec<Delivery> {
         let denied: Vec<(WatchId, WatchEnd)> = watches
             .by_id
             .values()
@@ -345,7 +357,7 @@ impl Watcher {
             .collect();
         let end = |(id, reason)| {
             self.end(watches, id);
-            WatchUpdate::Ended { id, reason }
+            Delivery::from(WatchUpdate::Ended { id, reason })
         };
         denied.into_iter().map(end).collect()
     }
@@ -355,14 +367,15 @@ impl Watcher {
         &self,
         watches: &mut Watches,
         bytes_max: usize,
-    ) -> Result<Vec<WatchUpdate>, RequestError> {
+    ) -> Result<Vec<Delivery>, RequestError> {
         if std::mem::replace(&mut watches.is_broken, true) {
             let reason = "updates of these watches were lost; recreate the watches from the last \
                      update received"
                 .to_owned();
             return Err(RequestError::Unavailable { reason });
         }
-        let (mut updates, mut space) = (Vec::new(), ResponseSpace::new(bytes_max));
+        let (mut updates, mut space) = (Vec::<Delivery>::new(), ResponseSpace::new(bytes_max));
+        let mut shareable: Option<Shareable> = None;
         let turn_ends = Instant::now() + TURN_MAX;
         while space.has_space() && Instant::now() < turn_ends {
             // A pending watch also stays in the queue, so no progress is reported past it.
@@ -377,6 +390,14 @@ impl Watcher {
             if !watches.is_active(&watch) {
                 continue;
             }
+            // The caller's permission for these very events has just been checked.
+            if let Some((shareable, delivery)) = shareable.as_ref().zip(updates.last_mut())
+                && shareable.share_with(&watch, &mut space)
+            {
+                delivery.also_to.push(id);
+                continue;
+            }
+            let first = watch.first_touched();
             let mut step = self.step(&watch, step_space, to).await?;
             if let Some(whole) = &mut watches.whole {
                 step = whole.join(&watch, step);
@@ -385,13 +406,21 @@ impl Watcher {
                 WatchStep::Nothing => {}
                 WatchStep::Full => break,
                 WatchStep::Events(events, is_part) => {
-                    space.take_all(&events);
-                    updates.push(WatchUpdate::Events { id, events, is_part });
+                    let bytes = space.take_all(&events);
+                    let last = events.last().filter(|_| !is_part).map(|it| it.kv.mod_revision);
+                    shareable = first.zip(last).map(|(first, last)| Shareable {
+                        watch,
+                        first,
+                        last,
+                        bytes,
+                    });
+                    updates.push(WatchUpdate::Events { id, events, is_part }.into());
                 }
                 WatchStep::End(reason) => {
                     self.end(watches, id);
                     space.take_end();
-                    updates.push(WatchUpdate::Ended { id, reason });
+                    shareable = None;
+                    updates.push(WatchUpdate::Ended { id, reason }.into());
                 }
             }
         }
