@@ -4,7 +4,7 @@
 //! directory is synced. A crash at any moment leaves the old version or the new one.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -25,8 +25,8 @@ pub(crate) const IS_DSYNC_DURABLE: bool = !cfg!(target_vendor = "apple");
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> {
     let unfinished = unfinished_path(path);
     let write = || -> io::Result<()> {
-        let mut file = File::create(&unfinished)?;
-        file.write_all(contents)?;
+        let file = File::create(&unfinished)?;
+        super::writeback::write_in_steps(&file, contents)?;
         file.sync_all()
     };
     write().map_err(|source| {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::storage_state::support::{
     apply, blank, command, eager_flush, entry, execute, log_id, manual_flush, open, pairs, value,
 };
-use crate::support::requests::{delete, put};
+use crate::support::requests::{delete, put, put_request};
 
 #[tokio::test]
 async fn an_applied_write_is_visible_before_it_is_flushed() {
@@ -130,6 +130,20 @@ async fn applying_waits_for_a_flush_when_the_memtable_is_full() {
         assert!(unflushed < 8_192, "{unflushed} bytes are not flushed");
     }
     assert_eq!(store.view().unwrap().revision(), 401);
+}
+
+#[tokio::test]
+async fn large_values_are_flushed_long_before_the_memtable_is_full() {
+    let path = TempDir::new().unwrap();
+    let options = StateOptions { flush_bytes: 1 << 20, ..manual_flush() };
+    let (store, _watch) = open(path.path(), options).unwrap();
+    for value in ["v".repeat(1_000), "v".repeat(2_100)] {
+        assert!(store.durable().borrow().is_none());
+        for _ in 0..200 {
+            execute(&store, Operation::Put(put_request("key", value.clone()))).await;
+        }
+    }
+    chainfire::wait::eventually("a flush", async || *store.durable().borrow()).await;
 }
 
 #[tokio::test]

@@ -43,6 +43,9 @@ use crate::types::{LogCommand, LogId, LogOperation, MembershipConfig, Operation,
 /// The approximate number of commands that are applied before the new position is announced.
 const ANNOUNCED_COMMANDS: usize = 64;
 
+/// Large values are flushed this many times sooner, because a long flush delays the log.
+const LARGE_VALUE_WEIGHT: usize = 8;
+
 /// A batch that takes longer than this and has major page faults is considered to block other
 /// tasks.
 const SLOW_BATCH: Duration = Duration::from_millis(2);
@@ -349,9 +352,10 @@ impl<'a> Applier<'a> {
         if let Some(membership) = effect.membership {
             position.membership = membership;
         }
-        let is_full = exceeds(head.active_bytes, self.core.options().flush_bytes, || {
-            head.access.is_importing()
-        });
+        let weight =
+            head.active_bytes.max(head.active.read().large_value_bytes() * LARGE_VALUE_WEIGHT);
+        let is_full =
+            exceeds(weight, self.core.options().flush_bytes, || head.access.is_importing());
         let (revision, compact_revision) = (head.position.revision, head.position.compact_revision);
         let (leader_time_ms, forgotten) = (head.position.leader_time_ms, head.position.forgotten);
         if head.access.revision != self.view.access.revision {

@@ -36,6 +36,9 @@ use crate::types::{ClientId, LeaseId, NodeId, Revision, SignatureKey, StoreRegis
 /// A high estimate of the memory that a record takes in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 
+/// A larger value shares no 4 KiB page with other records.
+const SMALL_VALUE_BYTES_MAX: usize = 2_000;
+
 /// The newest version of a key at or below the revision being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VisibleVersion {
@@ -92,6 +95,7 @@ pub(crate) struct Contents {
     /// record, because until then it would list all records.
     in_order: Vec<u32>,
     has_staged: bool,
+    large_value_bytes: usize,
     keys: BTreeMap<Bytes, KeySlot>,
     sessions: HashMap<ClientId, SessionDelta>,
     members: BTreeMap<NodeId, MemberRecord>,
@@ -225,6 +229,9 @@ impl Contents {
             self.has_staged = true;
         }
         let bytes = record.key.len() + record.value.len() + RECORD_OVERHEAD_BYTES;
+        if record.value.len() > SMALL_VALUE_BYTES_MAX {
+            self.large_value_bytes += record.value.len();
+        }
         let index = u32::try_from(self.records.len()).expect("a generation's bytes are bounded");
         if self.has_staged && !record.is_staged {
             self.in_order.push(index);
@@ -241,6 +248,11 @@ impl Contents {
         }
         self.records.push(record);
         bytes
+    }
+
+    /// Returns the size of the values that take pages of their own. Waiting saves no write of those.
+    pub(crate) fn large_value_bytes(&self) -> usize {
+        self.large_value_bytes
     }
 
     /// Returns all versions in the order in which they were pushed. The versions of one key are in
