@@ -275,3 +275,15 @@ impl Archiver {
         self.metrics.archive(self.record().status().as_ref());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_doubles_up_to_its_limit_and_ends_with_a_success() {
+        let mut backoff = Backoff::default();
+        let pause_s = |succeeded| backoff.after(succeeded, Duration::from_secs(10)).as_secs();
+        assert_eq!([false, false, false, false, true, false].map(pause_s), [2, 4, 8, 10, 0, 2]);
+    }
+}

@@ -34,6 +34,12 @@ fn without_flags_it_is_etcds_single_node() {
 }
 
 #[test]
+fn a_probe_waits_as_long_as_in_etcd() {
+    let timeout_ms = |line| planned(line, &[]).expect("valid").config.http.ready_timeout_ms;
+    assert_eq!(["", "--election-timeout 5000"].map(timeout_ms), [7_000, 15_000]);
+}
+
+#[test]
 fn an_argument_overrides_a_variable_and_numbers_are_capped() {
     let environment = [
         ("ETCD_NAME", "b"),
