@@ -60,4 +60,5 @@ pub use rate_limit::RateLimit;
 pub use reads::{RangeSizeRequest, SortedRangeRequest};
 pub use session::Session;
 pub use watch::Watcher;
+#[cfg(feature = "etcd")]
 pub(crate) use watch::{Deliveries, Delivery};

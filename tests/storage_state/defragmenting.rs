@@ -1,13 +1,11 @@
 //! Defragmentation returns free space to the file system while reads and writes continue.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use chainfire::machine::StateView;
 use chainfire::storage::{DefragmentError, StateStore};
 use chainfire::types::{KeyRange, Operation};
-use chainfire::wait::{eventually, wait_for};
+use chainfire::wait::wait_for;
 use tempfile::TempDir;
 
 use crate::storage_state::crashes::{apply_up_to, assert_writable, crash, verify_state};
@@ -42,21 +40,20 @@ async fn the_file_shrinks_while_others_read_and_write() {
     let everything = KeyRange::all();
     let old = store.view().unwrap();
     let seen = pairs(&old, &everything, old.revision());
-    let copies = Arc::new(AtomicUsize::new(0));
+    let (copies, mut copied) = tokio::sync::watch::channel(0);
     let writer = {
-        let (store, copies) = (store.clone(), Arc::clone(&copies));
+        let store = store.clone();
         tokio::spawn(async move {
             // However fast it is, the writer outlasts two copies.
             for round in 0..150 {
-                let is_due = async || (copies.load(Ordering::Relaxed) >= round / 50).then_some(());
-                eventually("a defragmentation", is_due).await;
+                copied.wait_for(move |count| *count >= round / 50).await.unwrap();
                 apply_up_to(&store, next_index(&store) + 10).await;
             }
         })
     };
     while !writer.is_finished() {
         store.defragment().await.unwrap();
-        copies.fetch_add(1, Ordering::Relaxed);
+        copies.send_modify(|count| *count += 1);
     }
     writer.await.unwrap();
     assert_eq!(pairs(&old, &everything, old.revision()), seen);
