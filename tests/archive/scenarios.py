@@ -132,7 +132,7 @@ def bad_objects(cluster):
         victim.write_bytes(damage(victim.read_bytes()))
         refused(cluster.restore, KEY, saying=victim.name)
         refused(cluster.restore, KEY, saying="point is revision 2 at" if victim is log else "no earlier point")
-        refused(cluster.command, "snapshot", "rehearse", cluster.url, KEY, saying=victim.name)
+        expect("snapshot status" in refused(cluster.command, "snapshot", "rehearse", cluster.url, KEY, saying=victim.name), "no advice")
         expect(not cluster.spare.data.exists() and not any(Path().glob("chainfire-restore-*")), "a failed restore left files")
         copy("intact", "archive")
     run(cluster.chainfire, "keygen", "--out=other")

@@ -89,7 +89,7 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
 
 fn of_incident(name: &str, incident: &str) -> Finding {
     let found = format!("{name} found that {incident}").replace(char::is_control, " ");
-    Finding::warning("archive", found, "find the cause, and see 'chainfire snapshot list'")
+    Finding::warning("archive", found, "find the cause, and run 'chainfire snapshot rehearse'")
 }
 
 /// Returns the value, or stores the error in `failure`. A denied permission is not recorded.

@@ -163,7 +163,14 @@ pub(super) async fn verify(
     let (archive, _) = find(url, key, Target::End).await?;
     let catalog = archive.catalog().await?;
     let mut progress = Progress::start("objects verified", None);
-    archive.verify(&catalog, &mut |done, all| update_progress(&mut progress, done, all)).await?;
+    let mut update = |done, all| update_progress(&mut progress, done, all);
+    archive.verify(&catalog, &mut update).await.map_err(|error| match error {
+        ArchiveError::Damaged { .. } if !error.lacks_key() => CommandError::Refused(format!(
+            "{error}; other points may still be intact, and 'chainfire snapshot status' tries the \
+             latest one"
+        )),
+        other => other.into(),
+    })?;
     progress.finish();
     for pair in catalog.chains().windows(2) {
         terminal.warn(&format!(
