@@ -259,7 +259,9 @@ pub(super) fn is_compacted(status: &Status) -> bool {
 impl From<Status> for ImportError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
-            Code::Unavailable => "; check that etcd is running and --from-etcd is correct",
+            Code::Unavailable => {
+                "; check that etcd is running with a quorum, and that --from-etcd is correct"
+            }
             Code::PermissionDenied | Code::InvalidArgument => {
                 "; check --etcd-user, or --etcd-cert and --etcd-key: the keys need read \
                  permission, and a snapshot needs the role root"
