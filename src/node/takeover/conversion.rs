@@ -38,6 +38,9 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// How often a query for another member's log is sent.
 const QUERY_ATTEMPTS: usize = 3;
 
+/// How long a member whose report has arrived may take to answer its first query.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
 const UNEXPECTED: &str = "its answer does not match the query";
 
 pub(super) struct Conversion<'a> {
@@ -165,9 +168,14 @@ impl Conversion<'_> {
     /// Asks the member with this log whether it has the entries after `index`.
     async fn open(&self, rank: Rank, index: u64) -> Result<RemoteLog, String> {
         let wal = &self.participant.etcd.wal;
-        let address = self.participant.shared.borrow().peers.iter().find_map(|(address, state)| {
-            state.as_ref().filter(|it| it.elector.rank == rank).map(|_| address.clone())
-        });
+        let address_in = |shared: &Shared| {
+            shared.peers.iter().find_map(|(address, state)| {
+                state.as_ref().filter(|it| it.elector.rank == rank).map(|_| address.clone())
+            })
+        };
+        // Giving up on this log would add a whole conversion to the pause.
+        let _ = timeout(FIRST_ANSWER_TIMEOUT, self.wait_for(|it| address_in(it).is_some())).await;
+        let address = address_in(&self.participant.shared.borrow());
         let address = address.ok_or("it does not answer queries")?;
         let from = wal.anchor(index).ok_or("this member's WAL lacks its last committed entry")?;
         let Answer::Log(checkpoint, mut end) =
