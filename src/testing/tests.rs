@@ -49,11 +49,14 @@ fn trees(cluster: &Cluster) -> Vec<TaskTree> {
 
 /// Runs a workload that needs every actor.
 async fn use_everything(cluster: &Cluster, directory: &Path) {
-    let client = cluster.client().await.unwrap();
+    // Ten clusters share one runtime, so a write can outlast the default timeout.
+    let endpoints = cluster.members.iter().map(|member| member.config.listen_client.to_string());
+    let builder = cluster.node(0).unwrap().client_builder().endpoints(endpoints);
+    let client = builder.timeout(WAIT_MAX).connect().await.unwrap();
     let mut watch = client.watch(KeyRange::single("leased")).await.unwrap();
     eventually("a put with a lease", async || {
         let (ttl, start) = (Duration::from_secs(3), tokio::time::Instant::now());
-        let lease = eventually("a lease", async || client.leases().grant(ttl).await.ok()).await.id;
+        let lease = client.leases().grant(ttl).await.unwrap().id;
         eventually("a renewal", async || client.leases().keep_alive([lease]).await.ok()).await;
         match client.put("leased", "value").lease(lease).await {
             // On a busy machine the lease can expire first.
