@@ -31,7 +31,8 @@ maxReplicas: 5
 # The secret with cluster-key.toml from `chainfire keygen`. Defaults to NAME-keys.
 clusterKeySecret: ""
 
-# In storage and backup, an upgrade keeps the installed size and class if they are not set.
+# In storage and backup, an upgrade keeps the installed size and class if they are not set. `helm template` cannot
+# read them, so there the sizes default to 28Gi and 32Gi, and a global storage class does not apply.
 storage:
   # The size of the state at which writes are refused, in Mi, Gi or Ti. Defaults to 8Gi. The limit is never more than
   # about 30 % of the volume.

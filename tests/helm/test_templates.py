@@ -191,10 +191,12 @@ class Templates(unittest.TestCase):
         self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
         self.assertEqual(job["serviceAccountName"], objects["ServiceAccount"][0]["metadata"]["name"])
 
-    def test_the_default_sizes_are_small_and_follow_the_quota(self):
-        for storage, size in ({}, "4Gi"), ({"quota": "8Gi"}, "32Gi"), ({"quota": "300Mi"}, "2Gi"), ({"size": "9G"}, "9G"):
-            claims = render(storage=storage)["StatefulSet"][0]["spec"]["volumeClaimTemplates"]
-            self.assertEqual([it["spec"]["resources"]["requests"]["storage"] for it in claims], [size, size])
+    def test_without_a_cluster_the_claims_are_those_of_the_released_chart(self):
+        for storage, size in ({}, "28Gi"), ({"quota": "300Mi"}, "28Gi"), ({"size": "9G"}, "9G"):
+            objects = render(storage=storage, **{"global": {"storageClass": "other"}})
+            claims = [it["spec"] for it in objects["StatefulSet"][0]["spec"]["volumeClaimTemplates"]]
+            expected = [{"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": it}}} for it in (size, "32Gi")]
+            self.assertEqual(claims, expected)
 
     def test_the_values_of_a_platform_reach_their_objects(self):
         values = yaml.safe_load((ROOT / "tests/helm/platform.yaml").read_text())

@@ -1,6 +1,7 @@
 {{/*
 The spec of a claim. Takes the root and "data" or "backup". A StatefulSet's claims are immutable, so a size or class
-that is not set comes from the installed release, whatever the defaults were then.
+that is not set comes from the installed release, whatever the defaults were then. Where the cluster cannot be read,
+as under `helm template`, the release may be one of 0.4, so that chart's defaults apply.
 */}}
 {{- define "chainfire.claim" -}}
 {{- $root := first . }}
@@ -15,6 +16,10 @@ that is not set comes from the installed release, whatever the defaults were the
   {{- $gibibytes = div (include "chainfire.quotaBytes" $root | mul 4 | add 1073741823) 1073741824 }}
 {{- end }}
 {{- $size := $storage.size | default (printf "%dGi" $gibibytes) }}
+{{- if not (lookup "apps/v1" "StatefulSet" $root.Release.Namespace "") }}
+  {{- $size = eq $volume "data" | ternary "28Gi" "32Gi" }}
+  {{- $class = "" }}
+{{- end }}
 {{- with lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace (printf "%s-%s-0" $volume $name) }}
   {{- $size = .spec.resources.requests.storage }}
 {{- end }}
