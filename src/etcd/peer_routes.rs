@@ -26,8 +26,14 @@ const CLUSTER_ID: &str = "x-etcd-cluster-id";
 const SERVER_VERSION: &str = "x-server-version";
 
 impl Api {
-    /// Serves one request, whose first byte has been read.
-    pub async fn serve_peer_route(self: Arc<Self>, first: u8, connection: Connection) {
+    /// Serves one request, whose first byte has been read. Until this store `has_served`, it has no
+    /// writes of its own, and leaves etcd running: the operator may have undone the fence.
+    pub async fn serve_peer_route(
+        self: Arc<Self>,
+        first: u8,
+        connection: Connection,
+        has_served: bool,
+    ) {
         let Connection { stream, remote, setup_deadline, .. } = connection;
         let is_trusted = self.mode.trusts_network
             || remote.ip().is_loopback()
@@ -36,7 +42,7 @@ impl Api {
             let api = Arc::clone(&self);
             async move {
                 let mut response = match request.uri().path() {
-                    _ if api.is_from_former_member(&request) => removed(&request),
+                    _ if has_served && api.is_from_former_member(&request) => removed(&request),
                     _ if !is_trusted => {
                         let text = "a peer certificate or ETCD_TRUST_NETWORK=true is required\n";
                         respond(StatusCode::FORBIDDEN, TEXT, text)

@@ -26,7 +26,7 @@ use super::repair::{DistrustMark, PeerBook};
 use super::snapshot::SnapshotFile;
 use super::state::{NewCluster, StateSummary, restore, summary_of};
 use super::{DataDir, Identity, StorageError, stopped};
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, LogId, NodeId};
 
 /// The node ID of a detached directory. It is never assigned to a member.
 pub const NO_NODE: NodeId = 0;
@@ -64,10 +64,11 @@ pub fn finish_takeover(
     takeover: &Takeover,
     identity: &Identity,
     peers: &BTreeMap<NodeId, String>,
+    changeover: Option<LogId>,
     is_source: bool,
     map_bytes: u64,
 ) -> Result<(), StorageError> {
-    takeover.finish(identity, |directory| {
+    takeover.finish(identity, changeover, |directory| {
         if is_source {
             let state = directory.join(STATE);
             fs::rename(takeover.staging().join(STATE), &state)

@@ -9,6 +9,7 @@
 //!   JOINING       present until the node is a member           directory::joining
 //!   RESTORED      the initial cluster of a restore             directory::restored
 //!   TAKEOVER      the progress of a takeover from etcd         directory::takeover
+//!   CHANGEOVER    where etcd's log ended at that takeover      directory::takeover
 //!   FAULT         one byte for each crash by a fault signal    directory::fault_mark
 //!   STOPPED       the state's checksum at a clean shutdown     stopped
 //!   DISTRUSTED    present while the state is untrusted         repair

@@ -27,12 +27,14 @@ pub(crate) const BACKUPS: &str = "BACKUPS";
 pub(crate) const FAULT: &str = "FAULT";
 /// Reserves disk space that is released when the disk is full.
 pub(crate) const RESERVE: &str = "RESERVE";
-/// etcd's name for its data. A regular file here, so that etcd refuses the directory.
+/// etcd's name for its data. A guard here, so that etcd refuses the directory.
 pub(crate) const ETCD_MEMBER: &str = "member";
 /// etcd's data after a takeover.
 pub(crate) const ETCD_FENCED: &str = "member.etcd";
 /// The progress of a takeover from etcd.
 pub(crate) const TAKEOVER: &str = "TAKEOVER";
+/// The entry of etcd's log at which the cluster changed over.
+pub(crate) const CHANGEOVER: &str = "CHANGEOVER";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
 /// The rotated audit log.

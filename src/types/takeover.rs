@@ -19,6 +19,23 @@ pub enum Report {
     Serving(Invitation),
 }
 
+impl Report {
+    pub fn encode(&self) -> postcard::Result<Vec<u8>> {
+        match self {
+            Self::Serving(invitation) => postcard::to_stdvec(&(self, invitation.changeover)),
+            _ => postcard::to_stdvec(self),
+        }
+    }
+
+    pub fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        let (mut report, rest) = postcard::take_from_bytes(bytes)?;
+        if let (Self::Serving(invitation), false) = (&mut report, rest.is_empty()) {
+            invitation.changeover = postcard::from_bytes(rest)?;
+        }
+        Ok(report)
+    }
+}
+
 /// A member in the election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Elector {
@@ -59,6 +76,10 @@ pub struct Invitation {
     /// The node ID of each etcd member that has not entered yet.
     pub awaited: BTreeMap<u64, NodeId>,
     pub peers: BTreeMap<NodeId, String>,
+    /// The last entry of the elected etcd log, if the sender knows it. It is sent after the report,
+    /// where release 0.4 ignores it.
+    #[serde(skip)]
+    pub changeover: Option<LogId>,
 }
 
 /// A question to a member that has opened etcd's files. Release 0.4 answers none.

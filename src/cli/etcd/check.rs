@@ -73,7 +73,12 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         warnings: Vec::new(),
         problems: Vec::new(),
     };
-    if !check.mode.forces_new_cluster && runtime.block_on(check.forecast.is_invited()) {
+    // An etcd that still runs after a changeover may have newer data, so it is checked in full.
+    if !check.mode.forces_new_cluster
+        && !check.is_running
+        && let Some(accepted) = runtime.block_on(check.forecast.invitation())
+    {
+        check.problems.extend(accepted.err());
         check
             .print("source", "the cluster, which has changed over; etcd's files are not needed")?;
     } else if has_etcd_data(data_dir) {

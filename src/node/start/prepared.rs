@@ -32,6 +32,9 @@ pub(super) struct Prepared {
     pub(super) discovery: Option<Discovery>,
     /// The initial members, in case this node bootstraps the cluster.
     pub(super) initial_members: InitialCluster,
+    /// Whether this start has converted etcd's directory.
+    #[cfg(feature = "etcd")]
+    pub(super) has_taken_over: bool,
 }
 
 impl Prepared {
@@ -52,6 +55,8 @@ impl Prepared {
         let bound =
             Box::pin(crate::node::takeover::run(&config, &certificates, &lifetime.tasks.root()))
                 .await?;
+        #[cfg(feature = "etcd")]
+        let has_taken_over = bound.is_some();
         #[cfg(not(feature = "etcd"))]
         let bound = None;
         etcd_mode::prepare_directory(&config).await?;
@@ -88,6 +93,8 @@ impl Prepared {
             origin,
             discovery,
             initial_members,
+            #[cfg(feature = "etcd")]
+            has_taken_over,
         };
         Ok((prepared, listeners))
     }

@@ -61,6 +61,8 @@ impl Running {
         let on_peer_port = self.shared_port(&api, || {
             RpcProtocol::new(store(), limits, budget.clone(), requests.clone())
         });
+        #[cfg(feature = "etcd")]
+        Box::pin(self.check_for_fork(on_peer_port.as_deref())).await?;
         #[cfg(not(feature = "etcd"))]
         let on_peer_port = None::<Arc<SharedPort<StoreAcceptor>>>;
         let protocol = Arc::new(self.peer_protocol(requests.clone()));
@@ -224,15 +226,44 @@ impl Running {
 
         let (trusts_network, api) =
             (self.prepared.config.etcd_mode.as_ref()?.trusts_network, api.clone());
+        let changeover =
+            crate::storage::directory::takeover::changeover(&self.prepared.config.data_dir);
+        let (raft, registry) =
+            (self.actors.handles.raft.clone(), self.storage.state.node_registry());
+        // Only an elected leader appends entries, and a member's claim is among the first of them.
+        let has_served = move || {
+            let log = raft.progress();
+            log.last_log_index > log.purged_index || !registry.borrow().claims.is_empty()
+        };
         Some(Arc::new(SharedPort {
             clients: clients(),
             takeover: (
                 ReportExchange::new(self.prepared.cluster_key.as_ref(), trusts_network),
-                crate::node::takeover::reporter(self.identity.cluster_id, &self.storage.state),
+                crate::node::takeover::reporter(
+                    self.identity.cluster_id,
+                    changeover,
+                    &self.storage.state,
+                ),
             ),
             key: KeyOffer { key: self.shared_key().cloned(), trusts_network },
-            http: Box::new(move |first, rest| Box::pin(api.clone().serve_peer_route(first, rest))),
+            http: Box::new(move |first, rest| {
+                Box::pin(api.clone().serve_peer_route(first, rest, has_served()))
+            }),
         }))
+    }
+
+    /// A takeover has just asked the other members, so this is only for later starts.
+    #[cfg(feature = "etcd")]
+    async fn check_for_fork(
+        &self,
+        port: Option<&SharedPort<StoreAcceptor>>,
+    ) -> Result<(), StartError> {
+        use crate::node::takeover::forks::check_awaited;
+
+        let Prepared { config, certificates, has_taken_over, .. } = &self.prepared;
+        let Some(port) = port.filter(|_| !has_taken_over) else { return Ok(()) };
+        let ((exchange, report), tls) = (&port.takeover, certificates.to_peers.as_ref());
+        Ok(check_awaited(config, exchange, tls, self.identity.node_id, report()).await?)
     }
 
     #[cfg(feature = "etcd")]

@@ -3,6 +3,7 @@
 
 use futures_util::future::join_all;
 
+use super::forks::check_invitation;
 use super::queries::{Standing, connect, standing};
 use super::routes::{Router, Routes, Upstream, is_generated};
 use super::survey::Survey;
@@ -12,6 +13,7 @@ use crate::net::{ListenError, Listener, TlsClient};
 use crate::node::StartError;
 use crate::node::tls::Certificates;
 use crate::rpc::peer::takeover::ReportExchange;
+use crate::storage::names::ETCD_MEMBER;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::takeover::Report;
 
@@ -74,9 +76,11 @@ impl Forecast {
         problems
     }
 
-    /// Returns whether the cluster has changed over, and awaits this member.
-    pub async fn is_invited(&self) -> bool {
-        self.survey().invitation().await.is_some()
+    /// If the cluster has changed over and awaits this member, returns whether the member would join.
+    pub async fn invitation(&self) -> Option<Result<(), String>> {
+        let (invitation, _) = self.survey().invitation().await?;
+        let etcd = super::source::open(&self.config, &self.config.data_dir.join(ETCD_MEMBER));
+        Some(etcd.map_or(Ok(()), |etcd| check_invitation(&invitation, &etcd)))
     }
 
     /// Returns why a start with `--force-new-cluster` would be refused, if it would.
@@ -131,8 +135,14 @@ impl Forecast {
             Ok(Some(it)) if super::status::cluster_of(&it).is_some_and(|id| id != cluster) => {
                 return Err(format!("{address} belongs to another cluster"));
             }
-            Ok(Some(Report::Serving(it))) if !it.awaited.contains_key(&own) => {
-                return Err(format!("{address} has changed over, and does not expect this member"));
+            Ok(Some(Report::Serving(it))) => {
+                check_invitation(&it, etcd)?;
+                if !it.awaited.contains_key(&own) {
+                    return Err(format!(
+                        "{address} has changed over, and does not expect this member"
+                    ));
+                }
+                Runs::Chainfire
             }
             Ok(Some(_)) => Runs::Chainfire,
             Err(reason) if connect(&address, None).await.is_ok() => return Err(reason),

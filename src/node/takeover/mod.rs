@@ -23,6 +23,7 @@
 mod conversion;
 mod election;
 pub mod forecast;
+pub(super) mod forks;
 mod forwarding;
 mod handover;
 mod participant;
@@ -71,7 +72,7 @@ use crate::storage::environment::disk_space;
 use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError, durable_file};
 use crate::types::takeover::{ElectionStep, Invitation, Rank, Report};
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, LogId, NodeId};
 
 struct Member<'a> {
     config: &'a NodeConfig,
@@ -86,8 +87,8 @@ struct Member<'a> {
 }
 
 enum Outcome {
-    /// This member's data becomes that of the etcd cluster with this ID.
-    Source(Converted, u64),
+    /// This member's data becomes that of the etcd cluster with this ID, whose log ends here.
+    Source(Converted, u64, LogId),
     /// The cluster has changed over. The number is etcd's ID of this member.
     Invited(Invitation, u64),
 }
@@ -156,6 +157,7 @@ fn load_key(config: &NodeConfig) -> Result<ClusterKey, StartError> {
 /// Returns the callback that reports to the remaining etcd members how to enter this cluster.
 pub(super) fn reporter(
     cluster_id: ClusterId,
+    changeover: Option<LogId>,
     state: &StateStore,
 ) -> Box<dyn Fn() -> Report + Send + Sync> {
     let (registry, peers) = (state.node_registry(), state.peer_addrs());
@@ -164,7 +166,12 @@ pub(super) fn reporter(
         if registry.last_node_id == 0 || peers.is_empty() {
             return Report::Converting;
         }
-        Report::Serving(Invitation { cluster_id, awaited: registry.awaited().collect(), peers })
+        Report::Serving(Invitation {
+            cluster_id,
+            awaited: registry.awaited().collect(),
+            peers,
+            changeover,
+        })
     })
 }
 
@@ -243,6 +250,8 @@ impl Member<'_> {
                 (status.electors(cluster), status.invitation(cluster), status.peers.len())
             };
             if let Some(invitation) = invitation {
+                forks::check_invitation(&invitation, &participant.etcd)
+                    .map_err(|reason| failed(self.config, reason))?;
                 return Ok(Outcome::Invited(invitation, member));
             }
             let shared = states.borrow_and_update().clone();
@@ -253,8 +262,10 @@ impl Member<'_> {
                 electors,
                 states: shared.peers.values().flatten().cloned().collect(),
             };
-            if let Some(converted) = shared.converted.filter(|_| situation.is_source()) {
-                return Ok(Outcome::Source(converted, cluster));
+            if let Some((converted, offer)) = shared.converted.zip(situation.own.offer)
+                && situation.is_source()
+            {
+                return Ok(Outcome::Source(converted, cluster, offer.log.last));
             }
             // This member's data may turn out not to matter, so all others are asked first.
             if let Some(Err(error)) = shared.verdict
@@ -343,8 +354,8 @@ impl Member<'_> {
 
     async fn finish(self, outcome: Outcome) -> Result<(), StartError> {
         let is_source = matches!(outcome, Outcome::Source(..));
-        let (cluster_id, node_id, peers): (_, NodeId, _) = match outcome {
-            Outcome::Source(converted, cluster) => {
+        let (cluster_id, node_id, peers, changeover): (_, NodeId, _, _) = match outcome {
+            Outcome::Source(converted, cluster, last) => {
                 self.report(format!(
                     "the cluster changes over with this member's data, at revision {}",
                     converted.revision
@@ -353,15 +364,15 @@ impl Member<'_> {
                 // etcd's clients see the first half. The second distinguishes two restores of one
                 // cluster.
                 let id = u128::from(cluster) << 64 | u128::from(entropy::draw::<u64>());
-                (ClusterId(id), SOURCE_NODE, converted.peers)
+                (ClusterId(id), SOURCE_NODE, converted.peers, Some(last))
             }
-            Outcome::Invited(Invitation { cluster_id, awaited, peers }, member) => {
+            Outcome::Invited(Invitation { cluster_id, awaited, peers, changeover }, member) => {
                 let reason = "a cluster with this ID runs Chainfire and does not expect this member. To restore a \
                     snapshot, stop all members first; to rejoin, remove and add the member, with an empty directory";
                 let node_id = *awaited.get(&member).ok_or_else(|| failed(self.config, reason))?;
                 self.report("the cluster has changed over; receiving its snapshot".to_owned());
                 self.discard_key()?;
-                (cluster_id, node_id, peers)
+                (cluster_id, node_id, peers, changeover)
             }
         };
         tracing::info!("takeover: etcd's files are kept in {ETCD_FENCED}");
@@ -372,8 +383,10 @@ impl Member<'_> {
             name: self.config.name.clone(),
         };
         let (directory, map_bytes) = (self.directory, limits::state_options(self.config).map_bytes);
-        Ok(blocking(move || finish_takeover(&directory, &identity, &peers, is_source, map_bytes))
-            .await?)
+        Ok(blocking(move || {
+            finish_takeover(&directory, &identity, &peers, changeover, is_source, map_bytes)
+        })
+        .await?)
     }
 
     fn save_key(&self) -> Result<(), StartError> {

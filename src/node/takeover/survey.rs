@@ -67,11 +67,14 @@ impl Survey<'_> {
         }
     }
 
+    /// Returns the report of a member, or `None` if it runs etcd.
+    pub(super) async fn ask(&self, address: &String) -> Result<Option<Report>, String> {
+        let is_plain = self.config.etcd_mode.iter().any(|it| it.plain_peers.contains(address));
+        self.exchange.ask(address, is_plain, self.tls).await
+    }
+
     async fn stage(&self) -> Result<(Invitation, u64), Uninvited> {
-        let ask = |address: String| async move {
-            let is_plain = self.config.etcd_mode.iter().any(|it| it.plain_peers.contains(&address));
-            (self.exchange.ask(&address, is_plain, self.tls).await, address)
-        };
+        let ask = |address: String| async move { (self.ask(&address).await, address) };
         let mut reports: FuturesUnordered<_> =
             listed_peers(self.config).into_iter().map(ask).collect();
         let (own, mut found) = (self.config.advertise_peer.as_ref(), Uninvited::Unknown);

@@ -90,7 +90,7 @@ impl ReportExchange {
         if !(is_trusted && kind == REQUEST && self.mac(nonce, &[]) == mac) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        let body = postcard::to_stdvec(report).map_err(io::Error::other)?;
+        let body = report.encode().map_err(io::Error::other)?;
         let length = u16::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
         stream.write_all(&[&length[..], &body, self.mac(nonce, &body).as_bytes()].concat()).await?;
         stream.flush().await
@@ -183,7 +183,7 @@ impl ReportExchange {
         if self.mac(&nonce, &body) != mac {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        postcard::from_bytes(&body).map(Some).map_err(io::Error::other)
+        Report::decode(&body).map(Some).map_err(io::Error::other)
     }
 
     /// The result compares in constant time.

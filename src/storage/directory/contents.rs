@@ -12,25 +12,26 @@ use super::etcd_guard;
 use super::format::is_initialized;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
-use crate::storage::names::TAKEOVER;
 use crate::storage::names::{
     ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
     FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_ROTATED, RESERVE,
     RESTORED, SNAPSHOTS, STATE, STOPPED,
 };
+use crate::storage::names::{CHANGEOVER, TAKEOVER};
 use crate::storage::{StorageError, durable_file};
 
 /// The subdirectories that are created with the directory and must always exist.
 pub(super) const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything that a node creates in its directory. `FORMAT` is removed first, so that a partly
 /// removed directory is not a data directory.
-pub(crate) const REMOVED: [&str; 22] = [
+pub(crate) const REMOVED: [&str; 23] = [
     FORMAT,
     IDENTITY,
     CLAIM,
     RESTORED,
     STOPPED,
     TAKEOVER,
+    CHANGEOVER,
     LOG,
     STATE,
     DISTRUSTED,

@@ -81,6 +81,11 @@ pub(super) fn is_etcds(path: &Path) -> bool {
     path.is_dir() && !is_guard(path)
 }
 
+/// Returns whether at least the part of a guard that etcd cannot open is left at `path`.
+pub(super) fn stops_etcd(path: &Path) -> bool {
+    path.join(LOG).exists()
+}
+
 /// Removes the guard at `path`, but never etcd's files.
 pub(super) fn remove(path: &Path) -> Result<(), StorageError> {
     let failed = |source| StorageError::io("remove", path, source);

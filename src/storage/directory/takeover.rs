@@ -5,6 +5,7 @@
 //!   member.etcd/   etcd's files after the fence. They are never changed
 //!   takeover.tmp/  the converted state and the progress, recreated at each start
 //!   TAKEOVER       this member's step. It is ignored while `member` is etcd's
+//!   CHANGEOVER     the last entry of the elected log
 //! ```
 //!
 //! `TAKEOVER` is written before the fence, and is set to `Finished` before the node first runs. So
@@ -22,8 +23,9 @@ use super::contents::{
 use super::data_dir::{Lock, finish, lock};
 use super::{DataDir, Identity, etcd_guard, is_initialized};
 use crate::failpoint::crash_point;
-use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, JOINING, TAKEOVER};
+use crate::storage::names::{CHANGEOVER, ETCD_FENCED, ETCD_MEMBER, JOINING, TAKEOVER};
 use crate::storage::{StorageError, durable_file, envelope};
+use crate::types::LogId;
 use crate::types::takeover::ElectionStep;
 
 const VERSION: u8 = 1;
@@ -54,6 +56,13 @@ pub fn progress(data_dir: &Path) -> Option<String> {
     String::from_utf8(text).ok().filter(|_| DataDir::is_in_use(&staging))
 }
 
+/// Returns the last entry of the etcd log with which the cluster changed over. Release 0.4 did not
+/// record it, and a node can serve without it.
+pub fn changeover(data_dir: &Path) -> Option<LogId> {
+    let bytes = durable_file::read(&data_dir.join(CHANGEOVER)).ok()??;
+    envelope::unseal(VERSION, &bytes).ok()?
+}
+
 /// Returns whether neither etcd nor a node has left anything in the directory.
 pub fn is_unused(data_dir: &Path) -> bool {
     let is_used = |name: &&str| data_dir.join(name).exists();
@@ -75,6 +84,15 @@ impl Takeover {
         let step = match read_step(data_dir)? {
             _ if has_etcd_data(data_dir) && !holds_data(data_dir) => {
                 check_names(data_dir).map(|()| ElectionStep::Waiting)?
+            }
+            Some(_)
+                if has_etcd_data(data_dir)
+                    && !etcd_guard::stops_etcd(&data_dir.join(ETCD_MEMBER)) =>
+            {
+                let reason = "etcd's files are back in 'member', beside those of the changeover, so each may have \
+                    writes that the other lacks. To keep Chainfire's, move 'member' elsewhere. To keep etcd's, \
+                    move everything else";
+                return Err(StorageError::io("serve", data_dir, io::Error::other(reason)));
             }
             None | Some(ElectionStep::Finished) => return Ok(None),
             Some(step) => step,
@@ -130,6 +148,7 @@ impl Takeover {
     pub(in crate::storage) fn finish(
         &self,
         identity: &Identity,
+        changeover: Option<LogId>,
         fill: impl FnOnce(&Path) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         if has_etcd_data(&self.data_dir) {
@@ -138,6 +157,10 @@ impl Takeover {
         SUBDIRECTORIES.iter().try_for_each(|name| remove_directory(&self.data_dir.join(name)))?;
         create_subdirectories(&self.data_dir)?;
         fill(&self.data_dir)?;
+        durable_file::replace(
+            &self.data_dir.join(CHANGEOVER),
+            &envelope::seal(VERSION, &changeover),
+        )?;
         remove_directory(&self.staging())?;
         crash_point("takeover.filled");
         finish(&self.data_dir, identity)?;

@@ -105,6 +105,12 @@ impl MemberDirectory {
         removed.contains(&self.wal.member_id) && !leaving.contains_key(&self.wal.member_id)
     }
 
+    /// Returns the last entry that this member knows to be committed.
+    pub fn last_committed(&self) -> Option<LogId> {
+        let index = self.wal.committed_index().max(self.backend.applied_index);
+        self.wal.anchor(index).map(|it| it.id).max(self.wal.snapshots.last().copied())
+    }
+
     /// Does what `--force-new-cluster` does.
     pub fn remove_other_members(&mut self) {
         self.membership.members.retain(|id, _| *id == self.wal.member_id);

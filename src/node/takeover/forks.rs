@@ -1,0 +1,63 @@
+//! Detects that a cluster has continued in two places, because an operator gave up on members that
+//! later returned. Both sides may have acknowledged writes, so only the operator can choose. The
+//! member that is starting refuses, and one that already serves continues.
+
+use std::io;
+
+use futures_util::future::join_all;
+
+use super::survey::Survey;
+use crate::config::NodeConfig;
+use crate::etcd::database::read::MemberDirectory;
+use crate::net::TlsClient;
+use crate::rpc::peer::takeover::ReportExchange;
+use crate::storage::StorageError;
+use crate::types::NodeId;
+use crate::types::takeover::{Invitation, Report};
+
+/// Refuses an invitation that would discard entries which etcd has committed. The elected log has
+/// every entry that was committed before the changeover.
+pub(super) fn check_invitation(
+    invitation: &Invitation,
+    etcd: &MemberDirectory,
+) -> Result<(), String> {
+    match (invitation.changeover, etcd.last_committed()) {
+        (Some(changeover), Some(committed)) if committed > changeover => Err(format!(
+            "etcd had a quorum again after the cluster changed over at entry {}, so each may have \
+             writes that the other lacks. To keep etcd's, stop Chainfire on the other hosts and \
+             move its data aside. To keep Chainfire's, move this data directory aside and start again",
+            changeover.index
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses the start of `node` if a member that its cluster still awaits serves a store of its own.
+pub(in crate::node) async fn check_awaited(
+    config: &NodeConfig,
+    exchange: &ReportExchange,
+    tls: Option<&TlsClient>,
+    node: NodeId,
+    report: Report,
+) -> Result<(), StorageError> {
+    let Report::Serving(own) = report else { return Ok(()) };
+    let survey = Survey { config, exchange, tls };
+    let others = own.awaited.values().filter(|it| **it != node);
+    let addresses: Vec<String> = others.filter_map(|it| own.peers.get(it).cloned()).collect();
+    let queries: Vec<_> = addresses.iter().map(|address| survey.ask(address)).collect();
+    for (report, address) in join_all(queries).await.into_iter().zip(&addresses) {
+        if let Ok(Some(Report::Serving(other))) = report
+            && other.cluster_id != own.cluster_id
+            && other.cluster_id.etcd_id() == own.cluster_id.etcd_id()
+            && !other.peers.values().any(|it| Some(it) == own.peers.get(&node))
+        {
+            let reason = format!(
+                "{address} was started with --force-new-cluster and serves a second store, so each \
+                 may have writes that the other lacks. To keep this one, stop that member and move \
+                 its data aside. To keep that one, add this member to it with an empty directory"
+            );
+            return Err(StorageError::io("serve", &config.data_dir, io::Error::other(reason)));
+        }
+    }
+    Ok(())
+}
