@@ -140,17 +140,24 @@ fn compact_between_flushes(core: &StateCore) -> Result<(), StorageError> {
 
 /// Makes every free page reusable, if a transaction with `changed_bytes` of changes might not fit
 /// otherwise. Returns whether that was necessary.
+///
+/// The file never shrinks, so it should not grow into the space for a defragmentation either. That
+/// is worth another commit, but not a wait for readers.
 fn reclaim_pages(
     core: &StateCore,
     tables: &Arc<Tables>,
     changed_bytes: usize,
 ) -> Result<bool, StorageError> {
     let environment = tables.environment();
-    let needed = budget::transaction_max(core.measured_space().stored_bytes, changed_bytes as u64);
-    if environment.extendable_bytes()? >= needed {
+    let stored = core.measured_space().stored_bytes;
+    let needed = budget::transaction_max(stored, changed_bytes as u64);
+    let extendable = environment.extendable_bytes()?;
+    if extendable < needed + stored {
+        TableWriter::repeat_commit(tables)?;
+    }
+    if extendable >= needed {
         return Ok(false);
     }
-    TableWriter::repeat_commit(tables)?;
     if !environment.readers().wait(READERS_WAIT_MAX) {
         tracing::warn!("a long read keeps the database from reusing pages, and space is low");
     }

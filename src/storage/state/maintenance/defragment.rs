@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::failpoint::crash_point;
 use crate::runtime::blocking;
-use crate::storage::StorageError;
 use crate::storage::environment::{Durability, disk_space};
 use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::state::records::epoch::EpochDirectory;
@@ -34,7 +33,8 @@ use crate::storage::state::shared::space::{check_fits, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, MissedFlushes};
 use crate::storage::state::snapshots::export::{Export, Isolation};
-use crate::storage::state::snapshots::fill::fill_from_export;
+use crate::storage::state::snapshots::fill::{TRANSACTION_BYTES, fill_from_export};
+use crate::storage::{StorageError, budget};
 use crate::types::Defragmented;
 
 /// The maximum number of catch-up rounds. Under load the copy may never catch up, so the last round
@@ -56,11 +56,11 @@ pub enum DefragmentError {
     Busy,
     /// The copy does not fit on the disk.
     #[error(
-        "defragmentation needs {needed_bytes} bytes for a copy of the state, but the disk has \
+        "defragmentation needs up to {needed_bytes} bytes for a copy of the state, but the disk has \
          only {free_bytes} free; free some space first"
     )]
     NoSpace {
-        /// The size of the copy.
+        /// The most that the copy takes, with the space that must stay free beside it.
         needed_bytes: u64,
         /// The free space on the disk.
         free_bytes: u64,
@@ -117,6 +117,9 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
             // whichever epoch is not current.
             if core.check().is_ok() {
                 epoch.remove()?;
+                if let DefragmentError::Storage(StorageError::DiskFull { .. }) = error {
+                    return Err(no_space(core)?);
+                }
             }
             return Err(error);
         }
@@ -134,15 +137,23 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
 /// Starts retaining flushed changes, and returns the tables and the epoch to copy.
 fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
     core.check()?;
-    let needed_bytes = core.measured_space().stored_bytes;
-    if check_fits(core.directory().path(), needed_bytes, needed_bytes).is_err() {
-        let free_bytes = disk_space(core.directory().path())?.free_bytes;
-        return Err(DefragmentError::NoSpace { needed_bytes, free_bytes });
+    // LMDB keeps pages at least a quarter full. Only the copy itself shows how much more it takes.
+    let least_bytes = core.measured_space().stored_bytes / 4;
+    if check_fits(core.directory().path(), least_bytes, least_bytes).is_err() {
+        return Err(no_space(core)?);
     }
     let mut flushing = core.flushing();
 
     flushing.missed = Some(MissedFlushes::default());
     Ok((Arc::clone(&core.head().tables), flushing.epoch.clone()))
+}
+
+fn no_space(core: &StateCore) -> Result<DefragmentError, StorageError> {
+    let disk = disk_space(core.directory().path())?;
+    let needed_bytes = core.measured_space().stored_bytes
+        + TRANSACTION_BYTES as u64
+        + budget::margin(disk.total_bytes);
+    Ok(DefragmentError::NoSpace { needed_bytes, free_bytes: disk.free_bytes })
 }
 
 /// Makes the copy and verifies it.
