@@ -39,7 +39,7 @@ use super::damage_report::DamageReport;
 use super::error::is_disk_full;
 use super::layout::VALUE_BYTES_MAX;
 use super::names::DATABASE;
-use super::pages::{PageCursor, PageError, PageFile, check_length};
+use super::pages::{PageCursor, PageError, PageFile, check_before_open};
 use super::{StorageError, durable_file};
 
 /// Map sizes are rounded up to this value, which is a multiple of every common page size.
@@ -128,7 +128,7 @@ impl Environment {
             .map_size(map_size)
             .max_readers(options.readers_max)
             .max_dbs(options.databases_max);
-        check_length(&directory.join(DATABASE))?;
+        check_before_open(&directory.join(DATABASE))?;
         reader_table::allocate(directory, options.readers_max)?;
         // SAFETY: the module's documentation explains why these flags and this file are sound.
         let env = unsafe { open_options.flags(flags).open(directory) }.map_err(failed)?;

@@ -86,6 +86,42 @@ async fn fill(store: &StateStore) {
     store.flush().await.unwrap();
 }
 
+/// Some flags change the order in which LMDB searches, so that it would miss intact records.
+#[tokio::test]
+async fn a_flipped_flag_of_any_tree_is_reported_before_the_file_is_mapped() {
+    let path = TempDir::new().unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
+    fill(&store).await;
+    store.shutdown();
+    drop(store);
+    let file = fs::File::options().read(true).write(true).open(data(path.path())).unwrap();
+    let mut intact = vec![0; 4 << 20];
+    file.read_exact_at(&mut intact, 0).unwrap();
+    let page_bytes = u32::from_ne_bytes(intact[40..44].try_into().unwrap()) as usize;
+    let in_meta_pages = |at: usize| vec![at, page_bytes + at];
+    // A table's node has the flags 2, the length of its name, the name, and then its tree.
+    let of_table = |name: &str| {
+        let node = [&[2, 0, name.len() as u8, 0], name.as_bytes()].concat();
+        let found = intact.windows(node.len()).enumerate().filter(|(_, bytes)| *bytes == node);
+        Vec::from_iter(found.map(|(at, _)| at + node.len() + 4))
+    };
+    for copies in [of_table("tombstones"), of_table("keys"), in_meta_pages(44), in_meta_pages(92)] {
+        for bit in 0..16 {
+            let write = |flipped: u8| {
+                for at in copies.iter().map(|at| at + bit / 8) {
+                    file.write_all_at(&[intact[at] ^ flipped], at as u64).unwrap();
+                }
+            };
+            write(1 << (bit % 8));
+            let error = open(path.path(), manual_flush()).map(|_| ()).unwrap_err().to_string();
+            assert!(error.contains("flags"), "bit {bit} at {copies:?}: {error}");
+            write(0);
+        }
+    }
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
+    assert_eq!(value(&store.view().unwrap(), "marked").unwrap(), MARK);
+}
+
 #[tokio::test]
 async fn a_truncated_file_is_reported_before_it_is_mapped() {
     let path = TempDir::new().unwrap();

@@ -39,14 +39,18 @@ pub(crate) struct PageCursor {
     key: Option<Vec<u8>>,
 }
 
-/// Fails if the file ends before a page that is in use. Call this before LMDB maps it. A missing or
-/// empty file passes.
-pub(crate) fn check_length(path: &Path) -> Result<(), StorageError> {
+/// Fails if the file ends before a page that is in use, or if LMDB would search a tree in the wrong
+/// way. Call this before LMDB maps it. A missing or empty file passes.
+pub(crate) fn check_before_open(path: &Path) -> Result<(), StorageError> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened.map_err(|source| StorageError::io("open", path, source))?,
     };
-    match PageFile::new(file).and_then(|file| file.map_or(Ok(()), |file| file.check_length())) {
+    let check = |file: PageFile| match file.tables(&mut PageSet::new(file.pages())) {
+        Err(error @ PageError::Flags) => Err(error),
+        _ => file.check_length(),
+    };
+    match PageFile::new(file).and_then(|file| file.map_or(Ok(()), check)) {
         Ok(()) => Ok(()),
         Err(error) => Err(error.of(path)),
     }
@@ -164,7 +168,10 @@ impl PageFile {
             tables.push((String::from_utf8_lossy(node.key).into_owned(), tree.ok_or(corrupt)?));
             Ok(())
         })?;
-        Ok(tables)
+        let is_intact = self.meta.free.has_integer_keys()
+            && self.meta.names.is_plain()
+            && tables.iter().all(|(_, tree)| tree.is_plain());
+        if is_intact { Ok(tables) } else { Err(PageError::Flags) }
     }
 
     /// Most files extend beyond their last page. A shorter file may still be valid, because LMDB

@@ -37,6 +37,8 @@ const TREE_RECORDS: Field<8> = TREE_OVERFLOW_PAGES.then();
 const TREE_ROOT: Field<8> = TREE_RECORDS.then();
 const TREE_BYTES: usize = TREE_ROOT.end();
 
+/// The flag of a tree whose keys are ordered as integers.
+const INTEGER_KEYS: u16 = 8;
 /// The root of an empty tree.
 const NO_ROOT: u64 = u64::MAX;
 /// The range of valid page sizes.
@@ -45,6 +47,8 @@ const PAGE_BYTES: std::ops::RangeInclusive<usize> = 512..=65_536;
 /// A tree, as a meta page or a record describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tree {
+    page_bytes: u32,
+    flags: u16,
     pub(super) depth: u16,
     pub(super) branch_pages: u64,
     pub(super) leaf_pages: u64,
@@ -58,6 +62,8 @@ impl Tree {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..TREE_BYTES)?;
         Some(Self {
+            page_bytes: u32_of(bytes, TREE_PAGE_BYTES)?,
+            flags: u16_of(bytes, TREE_FLAGS)?,
             depth: u16_of(bytes, TREE_DEPTH)?,
             branch_pages: u64_of(bytes, TREE_BRANCH_PAGES)?,
             leaf_pages: u64_of(bytes, TREE_LEAF_PAGES)?,
@@ -65,6 +71,17 @@ impl Tree {
             records: u64_of(bytes, TREE_RECORDS)?,
             root: u64_of(bytes, TREE_ROOT).filter(|root| *root != NO_ROOT),
         })
+    }
+
+    /// Returns whether it has none of LMDB's options, such as another order of keys. No release
+    /// sets one.
+    pub(super) fn is_plain(&self) -> bool {
+        self.page_bytes == 0 && self.flags == 0
+    }
+
+    /// Returns whether it has exactly the options of the tree of free pages.
+    pub(super) fn has_integer_keys(&self) -> bool {
+        self.flags == INTEGER_KEYS
     }
 }
 

@@ -3,7 +3,7 @@
 //! LMDB trusts its pages. A corrupt page can make it miss records, or read beyond the end of the
 //! file and crash the process. So the file is checked independently at three points:
 //!
-//! - Its length is checked every time before LMDB maps it ([`check_length`]).
+//! - Its length and the flags of its trees are checked before LMDB maps it ([`check_before_open`]).
 //! - All of it is checked after a crash by a fault signal ([`PageFile::verify`]).
 //! - The scrub checks it in parts while LMDB is running ([`PageFile::check_part`]).
 //!
@@ -41,7 +41,7 @@ mod walk;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(crate) use check::{PageCursor, check_length, verify_pages};
+pub(crate) use check::{PageCursor, check_before_open, verify_pages};
 pub(crate) use file::PageFile;
 pub(crate) use records::{read_record, read_table};
 
@@ -96,6 +96,9 @@ pub(crate) enum PageError {
         /// The count in the header.
         expected: u64,
     },
+    /// A tree has flags that it was not created with.
+    #[error("the flags of one of its trees are damaged")]
+    Flags,
     /// A record is corrupt.
     #[error("table {name}: {reason}")]
     Record {
