@@ -259,6 +259,11 @@ impl NodeConfig {
 
     /// Reads a TOML file, with defaults for missing settings. Does not validate the result.
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        Self::read_file(path).map(|(config, _)| config)
+    }
+
+    /// Also returns the settings as written, which tells a default from an equal value in the file.
+    pub(crate) fn read_file(path: &Path) -> Result<(Self, toml::Table), ConfigError> {
         let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
         let file = File::open(path).map_err(unreadable)?;
         let max = CONFIG_FILE_BYTES_MAX;
@@ -268,11 +273,13 @@ impl NodeConfig {
             }
             read => read.map_err(unreadable)?,
         };
-        Self::from_toml(&text).map_err(|reason| ConfigError::Malformed {
+        let config = Self::from_toml(&text).map_err(|reason| ConfigError::Malformed {
             path: path.to_owned(),
             line: reason.0,
             reason: reason.1.replace("invalid socket address syntax", "expected IP:PORT"),
-        })
+        })?;
+        let written = notation::normalize(&text).ok().and_then(|text| text.parse().ok());
+        Ok((config, written.unwrap_or_default()))
     }
 
     /// Parses TOML, with defaults for missing settings. An error holds the line number (from 1, or

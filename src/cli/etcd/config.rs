@@ -38,12 +38,9 @@ pub(super) struct Plan {
 
 /// Returns a valid configuration.
 pub(super) fn plan(given: &FlagValues) -> Result<Plan, FlagError> {
-    let file = given.text("chainfire-config").map(|path| NodeConfig::from_file(Path::new(path)));
-    let mut plan = Plan {
-        config: file.transpose()?.unwrap_or_default(),
-        notes: Vec::new(),
-        self_signed: Vec::new(),
-    };
+    let file = given.text("chainfire-config").map(|path| NodeConfig::read_file(Path::new(path)));
+    let (config, written) = file.transpose()?.unwrap_or_default();
+    let mut plan = Plan { config, notes: Vec::new(), self_signed: Vec::new() };
     let config = &mut plan.config;
     given.text("name").unwrap_or(DEFAULT_NAME).clone_into(&mut config.name);
     let data_dir = given.text("data-dir").map(PathBuf::from);
@@ -54,7 +51,7 @@ pub(super) fn plan(given: &FlagValues) -> Result<Plan, FlagError> {
     }
     plan.set_listeners(given)?;
     plan.set_limits(given)?;
-    plan.set_times(given)?;
+    plan.set_times(given, &written)?;
     plan.set_history(given)?;
     if let Some(level) = given.text("log-level") {
         plan.config.log = Some(log_filter(level)?);
@@ -170,9 +167,11 @@ impl Plan {
         Ok(())
     }
 
-    /// Sets the times that a client can observe.
-    fn set_times(&mut self, given: &FlagValues) -> Result<(), FlagError> {
-        let (config, defaults) = (&mut self.config, NodeConfig::default());
+    /// Sets the times that a client can observe, unless they are `written` in the configuration file.
+    fn set_times(&mut self, given: &FlagValues, written: &toml::Table) -> Result<(), FlagError> {
+        let is_unset =
+            |section: &str, key: &str| written.get(section).and_then(|it| it.get(key)).is_none();
+        let config = &mut self.config;
         let mode = config.etcd_mode.get_or_insert_default();
         let time = |flag| given.duration(flag, Duration::from_nanos);
         mode.keepalive = Some((
@@ -183,14 +182,14 @@ impl Plan {
         let election_ms = given.number("election-timeout")?.unwrap_or(0).min(ELECTION_MS_MAX);
         mode.lease_ttl_min_s = (election_ms * 3 / 2).div_ceil(1_000).cast_signed();
         let timeout_ms = &mut config.http.request_timeout_ms;
-        if *timeout_ms == defaults.http.request_timeout_ms {
+        if is_unset("http", "request_timeout_ms") {
             *timeout_ms = (5_000 + 2 * election_ms).max(*timeout_ms);
         }
-        if config.http.ready_timeout_ms == defaults.http.ready_timeout_ms {
+        if is_unset("http", "ready_timeout_ms") {
             config.http.ready_timeout_ms = (5_000 + 2 * election_ms.max(1_000)).min(*timeout_ms);
         }
         // etcd serves serializable reads however long it has had no leader.
-        if config.limits.stale_reads_max_ms == defaults.limits.stale_reads_max_ms {
+        if is_unset("limits", "stale_reads_max_ms") {
             config.limits.stale_reads_max_ms = 0;
         }
         Ok(())

@@ -40,6 +40,21 @@ fn a_probe_waits_as_long_as_in_etcd() {
 }
 
 #[test]
+fn a_time_in_the_configuration_file_holds_even_if_it_equals_the_default() {
+    let times = |it: crate::config::NodeConfig| {
+        [it.http.request_timeout_ms, it.http.ready_timeout_ms, it.limits.stale_reads_max_ms]
+    };
+    let [request, ready, stale] = times(crate::config::NodeConfig::default());
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let text = format!(
+        "limits.stale_reads_max_ms = {stale}\n[http]\nrequest_timeout_ms = {request}\nready_timeout_ms = {ready}"
+    );
+    fs::write(&file, text).expect("written");
+    let line = format!("--election-timeout 5000 --chainfire-config {}", file.path().display());
+    assert_eq!(times(planned(&line, &[]).expect("valid").config), [request, ready, stale]);
+}
+
+#[test]
 fn an_argument_overrides_a_variable_and_numbers_are_capped() {
     let environment = [
         ("ETCD_NAME", "b"),
