@@ -197,6 +197,14 @@ impl Plan {
         self.faults.iter().any(|it| kinds.contains(&it.kind) && it.lasts.is_none_or(|it| it > time))
     }
 
+    /// Returns the fault by which a follower's disk stays slow, if the cluster is fast without it.
+    pub fn slow_follower(&self) -> Option<Fault> {
+        let is_fast =
+            self.members > 2 && self.sync_time <= 5 * MILLISECOND && self.link_delay < MILLISECOND;
+        let mut lasting = self.faults.iter().copied().filter(|it| it.lasts.is_none());
+        lasting.find(|it| is_fast && it.kind == Kind::SlowDisk && it.target == Target::Follower)
+    }
+
     pub fn draw(rng: &mut Rng) -> Self {
         let members = *rng.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let slots = members + 2;
@@ -208,7 +216,7 @@ impl Plan {
         };
         let compacts = bulk_bytes > 0 || rng.chance(10);
         let drift = *rng.one_of(&[0, 0, 500, 50_000]);
-        let plan = Self {
+        let mut plan = Self {
             members,
             slots,
             workloads: Workload::ALL.into_iter().filter(|_| rng.chance(40)).collect(),
@@ -223,6 +231,10 @@ impl Plan {
             faults,
             outage: 0,
         };
+        // It takes most of a run to fall behind, and another fault would restart its replication.
+        if let Some(fault) = plan.slow_follower() {
+            plan.faults = vec![Fault { at: FAULTS_FROM, ..fault }];
+        }
         let mut settings = settings(rng, &plan);
         if rng.chance(50) {
             settings = format!("backup.archive = '{}'\n{settings}", crate::archive::URL);
@@ -259,12 +271,17 @@ fn settings(rng: &mut Rng, plan: &Plan) -> String {
     let small_log = |bytes: u64| bytes.max(25 * bulk_bytes);
     // At a low rate, a large snapshot would take longer than the liveness check allows.
     let slow_transfer = if bulk_bytes == 0 { 256 << 10 } else { 64 << 20 };
+    // A follower with a slow disk then falls behind by more than the log may keep.
+    let (log_bytes, append_entries) = match plan.slow_follower().is_some() {
+        true => ([small_log(16 << 10); 3], [1; 2]),
+        false => ([small_log(16 << 10), small_log(256 << 10), 2 << 30], [few_entries, 512]),
+    };
     let mut one_of = |name: &str, values: &[u64]| format!("{name} = {}\n", rng.one_of(values));
     let mut lines = vec![
         one_of("raft.snapshot_every_entries", &[30, 100, 400, 20_000]),
         one_of("raft.log_kept_entries", &[1, 10, 200]),
-        one_of("raft.log_bytes_max", &[small_log(16 << 10), small_log(256 << 10), 2 << 30]),
-        one_of("raft.append_entries_max", &[few_entries, 512]),
+        one_of("raft.log_bytes_max", &log_bytes),
+        one_of("raft.append_entries_max", &append_entries),
         one_of("storage.memory_table_bytes_max", &[2 << 20, 32 << 20]),
         one_of("storage.scrub_rest_s", &[10, 3_600]),
         one_of("snapshot.transfer_bytes_per_second", &[0, 0, slow_transfer]),

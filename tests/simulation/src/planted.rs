@@ -57,11 +57,7 @@ const ALL: [Planted; 12] = [
     Planted {
         name: "slow-follower-holds-log",
         seeds: 4_000,
-        may_trigger: |plan| {
-            plan.members > 2
-                && plan.settings.contains("append_entries_max = 8")
-                && plan.has(&[Kind::SlowDisk], NEVER)
-        },
+        may_trigger: |plan| plan.slow_follower().is_some(),
     },
     Planted {
         name: "election-ignores-disk",
