@@ -64,7 +64,7 @@ def peer_ca(cluster):
                 refused(run, cluster.chainfire, *restore, own, a.peer_url, saying='is listed for "a"')
             expect(not member.data.exists(), "a refused restore left a directory")
             printed = run(cluster.chainfire, *restore, own, member.peer_url)
-            expect("'chainfire etcd'" in printed and "serve" not in printed, printed)
+            expect(f"chainfire etcd --data-dir {member.data} --name {member.name}" in printed and "serve" not in printed, printed)
         cluster.start(initial_cluster=None)
         cluster.check()
         refused(a.ctl, "--user=root:wrong", "get", "k", saying="authentication failed")
