@@ -70,6 +70,8 @@ def served_returns(cluster):
         aside = member.data.rename(f"{member.name}.aside")
         member.data.mkdir(mode=0o700)
         shutil.move(aside / "member", member.data)
+    cluster.replace(b).expect_exit(1, "put back the one")
+    cluster.replace(b, data_dir="b.aside").wait_logged("ready node=")
     keep_etcds_writes(cluster, lost, b, c)
 
 
@@ -80,9 +82,9 @@ def keep_etcds_writes(cluster, lost, b, c):
     cluster.replace(b).expect_exit(1, FORKED)
     expect_equal(digests(b.data), before, "the directory after a refusal")
     expect(lost.server.is_running(), "the member that returned has exited")
-    lost.server.stop()
-    shutil.rmtree(lost.data)
-    cluster.replace(b)
-    cluster.replace(c).wait_logged("ready node=")
-    cluster.replace(lost).wait_logged()
+    undo_fence(cluster, lost)
+    for member in (b, c):
+        cluster.replace(member, program=cluster.program)
+    cluster.check()
+    cluster.replace_all()
     cluster.check()

@@ -48,6 +48,13 @@ impl Prepared {
                 .await?;
         let peer_addr = self.config.advertised_peer(self.addresses.peer);
         etcd_mode::force_new_cluster(&self.config, &storage, peer_addr).await?;
+        // A takeover has just asked the other members.
+        #[cfg(feature = "etcd")]
+        if !self.has_taken_over {
+            let (key, tls) = (self.cluster_key.as_ref(), self.certificates.to_peers.as_ref());
+            Box::pin(crate::node::takeover::forks::check_awaited(&self.config, key, tls, &storage))
+                .await?;
+        }
         let started = claims::draw(&storage.directory, &storage.state).await?;
         let audit = self.start_audit(&storage)?;
         Ok(Opened { prepared: self, storage, started, audit, trust, fatal, failure })

@@ -61,8 +61,6 @@ impl Running {
         let on_peer_port = self.shared_port(&api, || {
             RpcProtocol::new(store(), limits, budget.clone(), requests.clone())
         });
-        #[cfg(feature = "etcd")]
-        Box::pin(self.check_for_fork(on_peer_port.as_deref())).await?;
         #[cfg(not(feature = "etcd"))]
         let on_peer_port = None::<Arc<SharedPort<StoreAcceptor>>>;
         let protocol = Arc::new(self.peer_protocol(requests.clone()));
@@ -250,20 +248,6 @@ impl Running {
                 Box::pin(api.clone().serve_peer_route(first, rest, has_served()))
             }),
         }))
-    }
-
-    /// A takeover has just asked the other members, so this is only for later starts.
-    #[cfg(feature = "etcd")]
-    async fn check_for_fork(
-        &self,
-        port: Option<&SharedPort<StoreAcceptor>>,
-    ) -> Result<(), StartError> {
-        use crate::node::takeover::forks::check_awaited;
-
-        let Prepared { config, certificates, has_taken_over, .. } = &self.prepared;
-        let Some(port) = port.filter(|_| !has_taken_over) else { return Ok(()) };
-        let ((exchange, report), tls) = (&port.takeover, certificates.to_peers.as_ref());
-        Ok(check_awaited(config, exchange, tls, self.identity.node_id, report()).await?)
     }
 
     #[cfg(feature = "etcd")]

@@ -7,12 +7,13 @@ use std::io;
 use futures_util::future::join_all;
 
 use super::survey::Survey;
+use crate::auth::ClusterKey;
 use crate::config::NodeConfig;
 use crate::etcd::database::read::MemberDirectory;
 use crate::net::TlsClient;
+use crate::node::storage::OpenStorage;
 use crate::rpc::peer::takeover::ReportExchange;
 use crate::storage::StorageError;
-use crate::types::NodeId;
 use crate::types::takeover::{Invitation, Report};
 
 /// Refuses an invitation that would discard entries which etcd has committed. The elected log has
@@ -21,27 +22,35 @@ pub(super) fn check_invitation(
     invitation: &Invitation,
     etcd: &MemberDirectory,
 ) -> Result<(), String> {
-    match (invitation.changeover, etcd.last_committed()) {
-        (Some(changeover), Some(committed)) if committed > changeover => Err(format!(
-            "etcd had a quorum again after the cluster changed over at entry {}, so each may have \
-             writes that the other lacks. To keep etcd's, stop Chainfire on the other hosts and \
-             move its data aside. To keep Chainfire's, move this data directory aside and start again",
-            changeover.index
-        )),
-        _ => Ok(()),
-    }
+    let Some(changeover) = invitation.changeover.filter(|it| etcd.last_committed() > Some(*it))
+    else {
+        return Ok(());
+    };
+    let rejoin = match invitation.awaited.contains_key(&etcd.wal.member_id) {
+        true => "start again",
+        false => "put back the one that this member had under Chainfire",
+    };
+    Err(format!(
+        "etcd had a quorum again after the cluster changed over at entry {}, so each may have \
+         writes that the other lacks. To keep etcd's writes, undo the fence on every host that runs \
+         Chainfire. To keep Chainfire's, move this data directory aside and {rejoin}",
+        changeover.index
+    ))
 }
 
-/// Refuses the start of `node` if a member that its cluster still awaits serves a store of its own.
+/// Refuses a start if a member that the cluster still awaits serves a store of its own.
 pub(in crate::node) async fn check_awaited(
     config: &NodeConfig,
-    exchange: &ReportExchange,
+    key: Option<&ClusterKey>,
     tls: Option<&TlsClient>,
-    node: NodeId,
-    report: Report,
+    storage: &OpenStorage,
 ) -> Result<(), StorageError> {
+    let Some(mode) = &config.etcd_mode else { return Ok(()) };
+    let identity = storage.directory.identity();
+    let (node, report) =
+        (identity.node_id, super::reporter(identity.cluster_id, None, &storage.state)());
     let Report::Serving(own) = report else { return Ok(()) };
-    let survey = Survey { config, exchange, tls };
+    let survey = Survey { config, exchange: &ReportExchange::new(key, mode.trusts_network), tls };
     let others = own.awaited.values().filter(|it| **it != node);
     let addresses: Vec<String> = others.filter_map(|it| own.peers.get(it).cloned()).collect();
     let queries: Vec<_> = addresses.iter().map(|address| survey.ask(address)).collect();
@@ -53,8 +62,9 @@ pub(in crate::node) async fn check_awaited(
         {
             let reason = format!(
                 "{address} was started with --force-new-cluster and serves a second store, so each \
-                 may have writes that the other lacks. To keep this one, stop that member and move \
-                 its data aside. To keep that one, add this member to it with an empty directory"
+                 may have writes that the other lacks. To keep this member's writes, stop {address} and \
+                 move its data directory aside. To keep those of {address}, run 'etcdctl member add' \
+                 there, and start this member with an empty directory"
             );
             return Err(StorageError::io("serve", &config.data_dir, io::Error::other(reason)));
         }
