@@ -135,6 +135,11 @@ def bad_objects(cluster):
         expect("snapshot status" in refused(cluster.command, "snapshot", "rehearse", cluster.url, KEY, saying=victim.name), "no advice")
         expect(not cluster.spare.data.exists() and not any(Path().glob("chainfire-restore-*")), "a failed restore left files")
         copy("intact", "archive")
+    store = part.parents[1]
+    begun = store.with_name(store.name[:-1] + ("1" if store.name.endswith("0") else "0"))
+    shutil.copytree(part.parent, begun / "part")
+    refused(cluster.restore, KEY, saying="archives of 2 clusters")
+    shutil.rmtree(begun)
     run(cluster.chainfire, "keygen", "--out=other")
     refused(cluster.restore, "--cluster-key=other/cluster-key.toml", saying="another cluster")
     expect("point" not in refused(cluster.restore, saying="give its cluster's key file").split("sealed")[-1], "a missing key reads as damage")

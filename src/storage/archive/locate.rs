@@ -55,6 +55,10 @@ impl Archive {
     /// needs the whole log, because a clock may have passed it twice.
     pub async fn catalog_for(&self, target: Target) -> Result<Catalog, ArchiveError> {
         let Catalog { snapshots, bytes, .. } = self.snapshots().await?;
+        if snapshots.is_empty() {
+            // The parts of an unfinished first snapshot make a directory an archive, too.
+            return self.catalog().await;
+        }
         let base = match target {
             Target::End => snapshots.last(),
             Target::Revision(revision) => snapshots.iter().rfind(|it| it.revision <= revision),
