@@ -31,7 +31,7 @@ mod failover;
 mod files;
 mod floods;
 mod guide;
-mod http;
+pub mod http;
 mod identity;
 mod join;
 #[cfg(debug_assertions)]

@@ -9,6 +9,7 @@ use chainfire::wait::wait_for;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::cluster::http;
 use crate::releases::ports::{Ports, address};
 use crate::support::launch::{PROGRAM, Process, show_log_on_failure};
 
@@ -73,10 +74,15 @@ impl UnpackedFixture {
         names.chars().for_each(|name| drop(self.node(name).wait_ready()));
     }
 
-    /// Starts a node, and waits only until it serves root's reads.
+    /// Starts a node, and waits until only an unfinished import keeps it from being ready.
     pub fn start_unready(&mut self, name: char) {
         self.spawn(name, &mut Command::new(PROGRAM));
         wait_for("a read", || self.attempt(name, ROOT, "get k").status.success().then_some(()));
+        // It serves reads before it has registered its release, which `upgrade finish` needs.
+        let listener = address(name, 2).parse().expect("an address");
+        wait_for("the registration", || {
+            http::get(listener, "/readyz").contains("import --abandon").then_some(())
+        });
     }
 
     /// Starts a cluster of one member with etcd's flags.
