@@ -105,8 +105,8 @@ fn unreported(lease: &Lease, end: &End, clocks: &Clocks) -> Option<String> {
 fn lost_spuriously(lease: &Lease, clocks: &Clocks, timeline: &Timeline) -> Option<String> {
     let lost = lease.held_until.filter(|_| lease.was_lost())?;
     let are_correct = clocks.fastest == 1.0 && clocks.jumps.is_empty();
-    let (_, outage) = timeline.outages(lost.saturating_sub(lease.ttl), lost);
-    (are_correct && outage == 0).then(|| format!("lost at {:.3}", lost as f64 / 1e9))
+    let was_available = timeline.was_available(lost.saturating_sub(lease.ttl), lost);
+    (are_correct && was_available).then(|| format!("lost at {:.3}", lost as f64 / 1e9))
 }
 
 /// Returns how much longer the lease lived than its TTL plus the time without a leader. Returns

@@ -16,6 +16,8 @@ pub struct Timeline {
     returns: Vec<(u64, u64)>,
     /// The intervals between acknowledged writes that lasted at least `GAP_MIN`.
     gaps: Vec<(u64, u64)>,
+    /// When the last write was acknowledged.
+    last_write: u64,
 }
 
 impl Timeline {
@@ -44,7 +46,7 @@ impl Timeline {
         written.sort_unstable();
         let gaps = written.windows(2).map(|pair| (pair[0], pair[1]));
         let gaps = gaps.filter(|(from, to)| to - from >= GAP_MIN).collect();
-        Self { calls, returns, gaps }
+        Self { calls, returns, gaps, last_write: written.last().copied().unwrap_or(0) }
     }
 
     /// Returns a time at which the revision certainly did not exist yet.
@@ -58,6 +60,11 @@ impl Timeline {
     pub fn upper_bound(&self, revision: u64) -> u64 {
         let later = self.returns.partition_point(|(at, _)| *at < revision);
         self.returns.get(later).map_or(OPEN, |(_, returned_at)| *returned_at)
+    }
+
+    /// Returns whether writes were acknowledged without a gap from one time to another.
+    pub fn was_available(&self, from: u64, to: u64) -> bool {
+        to < self.last_write + GAP_MIN && self.outages(from, to).1 == 0
     }
 
     /// Returns the number of possible leader changes between two times, and the total time in which
@@ -98,5 +105,8 @@ mod tests {
         assert_eq!(timeline.outages(0, 10 * second), (1, 2 * second));
         assert_eq!(timeline.outages(2 * second, 10 * second), (1, second));
         assert_eq!(timeline.outages(3 * second, 10 * second), (0, 0));
+        assert!(timeline.was_available(3 * second, 3 * second + 5));
+        assert!(!timeline.was_available(2 * second, 3 * second));
+        assert!(!timeline.was_available(3 * second, 4 * second), "no write shows that");
     }
 }
