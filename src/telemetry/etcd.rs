@@ -1,6 +1,8 @@
 //! The series that etcd's alert rules read, under etcd's names.
 
 use std::fmt::Write as _;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use metrics::{Counter, Histogram, Label};
 use tokio::time::Instant;
@@ -76,12 +78,30 @@ fn failed_writes(scrape: &str) -> u64 {
         .sum()
 }
 
-/// The counters of gRPC calls: started calls by method, and handled calls by method and status
-/// code.
-pub(super) type GrpcCounters = Family<(&'static str, Option<&'static str>), Counter>;
+/// The metrics of each gRPC method.
+pub(super) type GrpcMethods = Family<&'static str, Arc<GrpcMethod>>;
 
-/// The durations of unary gRPC calls, by method and success: as a gRPC call, and as etcd's request type.
-pub(super) type GrpcDurations = Family<(&'static str, bool), [Histogram; 2]>;
+/// The handles of one method. A call that succeeds looks up nothing else.
+pub(super) struct GrpcMethod {
+    started: Counter,
+    succeeded: OnceLock<Handled>,
+    failed: Family<&'static str, Handled>,
+}
+
+/// The handles for the calls of one method that end with one status code.
+#[derive(Clone)]
+struct Handled {
+    calls: Counter,
+    /// The duration of a unary call: as a gRPC call, and as etcd's request type.
+    durations: [Option<Histogram>; 2],
+}
+
+impl Handled {
+    fn record(&self, elapsed: Duration) {
+        self.calls.increment(1);
+        self.durations.iter().flatten().for_each(|it| it.record(elapsed));
+    }
+}
 
 /// Returns etcd's request type for `PACKAGE.SERVICE/METHOD`, or `None` if etcd does not time that
 /// method.
@@ -99,6 +119,7 @@ fn request_type(method: &str) -> Option<String> {
 /// A gRPC call in progress. Dropping it counts it as handled.
 pub struct GrpcCall {
     metrics: NodeMetrics,
+    handles: Arc<GrpcMethod>,
     method: &'static str,
     is_unary: bool,
     began: Instant,
@@ -159,9 +180,13 @@ impl NodeMetrics {
     /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.
     pub fn grpc_call(&self, method: &'static str, is_unary: bool) -> GrpcCall {
         let began = Instant::now();
-        let call = GrpcCall { metrics: self.clone(), method, is_unary, began, code: "Canceled" };
-        call.count(&requests::GRPC_STARTED, None);
-        call
+        let handles = self.inner.grpc.get(&method, || {
+            let labels = grpc_labels(method, is_unary, None);
+            let started = self.registry().counter(&requests::GRPC_STARTED, labels);
+            Arc::new(GrpcMethod { started, succeeded: OnceLock::new(), failed: Family::new() })
+        });
+        handles.started.increment(1);
+        GrpcCall { metrics: self.clone(), handles, method, is_unary, began, code: "Canceled" }
     }
 }
 
@@ -183,33 +208,28 @@ impl GrpcCall {
         grpc_labels(self.method, self.is_unary, code)
     }
 
-    fn count(&self, metric: &Metric, code: Option<&'static str>) {
-        let register = || self.metrics.registry().counter(metric, self.labels(code));
-        self.metrics.inner.grpc.get(&(self.method, code), register).increment(1);
+    fn register(&self) -> Handled {
+        let registry = self.metrics.registry();
+        let by_method = || registry.histogram(&requests::GRPC_SECONDS, self.labels(None));
+        let by_type = |name| {
+            let success = Label::new("success", (self.code == "OK").to_string());
+            registry
+                .histogram(&requests::ETCD_REQUEST_SECONDS, vec![success, Label::new("type", name)])
+        };
+        let request_type = request_type(self.method).filter(|_| self.is_unary);
+        Handled {
+            calls: registry.counter(&requests::GRPC_HANDLED, self.labels(Some(self.code))),
+            durations: [self.is_unary.then(by_method), request_type.map(by_type)],
+        }
     }
 }
 
 impl Drop for GrpcCall {
     fn drop(&mut self) {
-        self.count(&requests::GRPC_HANDLED, Some(self.code));
-        if self.is_unary {
-            let (registry, is_ok) = (self.metrics.registry(), self.code == "OK");
-            let by_type = |name| {
-                let labels =
-                    vec![Label::new("success", is_ok.to_string()), Label::new("type", name)];
-                registry.histogram(&requests::ETCD_REQUEST_SECONDS, labels)
-            };
-            let register = || {
-                [
-                    registry.histogram(&requests::GRPC_SECONDS, self.labels(None)),
-                    request_type(self.method).map_or_else(Histogram::noop, by_type),
-                ]
-            };
-            let elapsed = self.began.elapsed();
-            for durations in self.metrics.inner.grpc_durations.get(&(self.method, is_ok), register)
-            {
-                durations.record(elapsed);
-            }
+        let (elapsed, register) = (self.began.elapsed(), || self.register());
+        match self.code {
+            "OK" => self.handles.succeeded.get_or_init(register).record(elapsed),
+            code => self.handles.failed.get(&code, register).record(elapsed),
         }
     }
 }

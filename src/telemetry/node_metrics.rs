@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
 use super::dropped_lines::dropped_log_lines;
-use super::etcd::{GrpcCounters, GrpcDurations, renamed};
+use super::etcd::{GrpcMethods, renamed};
 use super::peers::PeerMetrics;
 use super::raft::RaftMetrics;
 use super::rates::Rates;
@@ -43,8 +43,7 @@ pub(super) struct Inner {
     pub(super) peers: PeerMetrics,
     pub(super) requests: RequestMetrics,
     pub(super) rates: Rates,
-    pub(super) grpc: GrpcCounters,
-    pub(super) grpc_durations: GrpcDurations,
+    pub(super) grpc: GrpcMethods,
     /// The series that exist only under etcd's names, in the text format.
     pub(super) etcd_gauges: Mutex<String>,
 }
@@ -70,8 +69,7 @@ impl NodeMetrics {
             peers: PeerMetrics::new(),
             requests: RequestMetrics::new(&registry),
             rates: Rates::new(),
-            grpc: GrpcCounters::new(),
-            grpc_durations: GrpcDurations::new(),
+            grpc: GrpcMethods::new(),
             etcd_gauges: Mutex::default(),
             registry,
         };

@@ -11,8 +11,7 @@ use super::registry::{Registry, static_labels};
 
 /// The cached handles of the metrics that are recorded on every request.
 pub(super) struct RequestMetrics {
-    completed: Family<(&'static str, &'static str), Counter>,
-    seconds: Family<&'static str, Histogram>,
+    completed: Family<(&'static str, &'static str), (Counter, Histogram)>,
     connections_refused: Family<(&'static str, &'static str), Counter>,
     auth_refusals: Family<&'static str, Counter>,
     audit_lost: Counter,
@@ -23,7 +22,6 @@ impl RequestMetrics {
     pub(super) fn new(registry: &Registry) -> Self {
         Self {
             completed: Family::new(),
-            seconds: Family::new(),
             connections_refused: Family::new(),
             auth_refusals: Family::new(),
             audit_lost: registry.counter(&c::AUDIT_LOST, Vec::new()),
@@ -42,13 +40,13 @@ impl NodeMetrics {
         took: Duration,
     ) {
         let (registry, requests) = (self.registry(), &self.inner.requests);
-        let completed = requests.completed.get(&(method, result), || {
-            registry.counter(&c::REQUESTS, static_labels([("method", method), ("result", result)]))
+        let (completed, seconds) = requests.completed.get(&(method, result), || {
+            let labels = static_labels([("method", method), ("result", result)]);
+            let seconds =
+                registry.histogram(&c::REQUEST_SECONDS, static_labels([("method", method)]));
+            (registry.counter(&c::REQUESTS, labels), seconds)
         });
         completed.increment(count as u64);
-        let seconds = requests.seconds.get(&method, || {
-            registry.histogram(&c::REQUEST_SECONDS, static_labels([("method", method)]))
-        });
         seconds.record_many(took, count);
         self.inner.rates.record_requests(method, result == "ok", count, took);
     }
