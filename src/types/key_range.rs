@@ -71,6 +71,12 @@ impl KeyRange {
         key >= &self.key[..] && (self.range_end == TO_THE_END || key < &self.range_end[..])
     }
 
+    /// Returns whether two ranges that are not empty have a key in common.
+    #[cfg(feature = "server")]
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.contains(&other.key) || other.contains(&self.key)
+    }
+
     /// Returns whether no key can be in the range.
     pub fn is_empty(&self) -> bool {
         !self.is_single() && self.range_end != TO_THE_END && self.range_end <= self.key

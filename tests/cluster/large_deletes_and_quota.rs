@@ -6,6 +6,8 @@ use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange, TxnOperationResponse};
 use chainfire::wait::eventually;
 use futures_util::future::join_all;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::cluster::harness::{Cluster, FailpointHolds, Load, chainfire, dump};
 use crate::cluster::watches::read_through;
@@ -120,6 +122,93 @@ async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_thro
     assert_eq!((deletes as u64, of_txn.len() - deletes), (KEYS, 1), "the revision is complete");
     assert_eq!(count(&client, "big/", 0).await, 2);
     cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
+    let mut cluster = Cluster::new(3);
+    let holds = FailpointHolds::new(cluster.directory());
+    cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
+    cluster.start_all();
+    let client = cluster.client();
+    fill(&client, "big/").await;
+    let start = client.put("other", "before").await.expect("served").revision;
+    let watch = async |range, from| {
+        client.watch(range).from_revision(from).progress().await.expect("served")
+    };
+    // Each range, with its number of deleted keys. No step reaches these before the release.
+    let affected = [
+        (KeyRange::single("big/019999"), 1),
+        (KeyRange::from("big/019990"), 10),
+        (KeyRange::prefix("b"), KEYS),
+    ];
+    let watch_affected = || join_all(affected.iter().map(|it| watch(it.0.clone(), start)));
+    let mut waiting = watch_affected().await;
+    let mut other = watch(KeyRange::single("other"), start).await;
+    assert_eq!(read_through(&mut other, start).await.len(), 1);
+
+    holds.hold(AFTER_STEP);
+    let txn =
+        Txn::new().then([Step::delete_range(KeyRange::prefix("big/")), Step::put("other", "with")]);
+    let deleted = client.txn(txn).timeout(Duration::from_secs(60)).await.expect("served").revision;
+    holds.wait_reached(AFTER_STEP).await;
+    client.put("big/019999", "again").await.expect("served");
+    // This revision is too large for the cache of recent events.
+    let last = client.put("other", vec![7; 1 << 20]).await.expect("served").revision;
+    waiting.extend(watch_affected().await);
+    waiting[0].ask_progress();
+    let resumed = watch(KeyRange::single("other"), start).await;
+    let later = watch(KeyRange::all(), deleted + 1).await;
+    for (mut watch, events) in [(other, 2), (resumed, 3), (later, 2)] {
+        let read = tokio::time::timeout(Duration::from_secs(120), read_through(&mut watch, last));
+        assert_eq!(read.await.expect("the watch does not wait for the delete").len(), events);
+    }
+
+    holds.release(AFTER_STEP);
+    for (mut watch, (range, keys)) in waiting.into_iter().zip(affected.iter().cycle()) {
+        let mut events = read_through(&mut watch, deleted + 1).await;
+        events.retain(|it| it.kv.key.starts_with(b"big/"));
+        assert_eq!(events.pop().expect("the put").kv.value, "again", "{range:?}");
+        assert!(events.iter().all(|it| it.is_delete && it.kv.mod_revision == deleted));
+        assert_eq!(events.len() as u64, *keys, "{range:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_that_begin_among_large_deletes_agree_with_the_final_history() {
+    let mut cluster = Cluster::new(3);
+    cluster.start_all();
+    let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
+    fill(&client, "big/").await;
+    let key = |number: u64| format!("big/{number:06}");
+    let start = client.put("start", "").await.expect("served").revision;
+    let (mut revision, mut watches, mut deletes) = (start, Vec::new(), Vec::new());
+    for turn in 0..100 {
+        let first = random.random_range(0..KEYS);
+        let range = KeyRange::between(key(first), key(first + random.random_range(1..300)));
+        let from = revision.saturating_sub(random.random_range(0..4)).max(start) + 1;
+        let watch = client.watch(range.clone()).from_revision(from).progress();
+        watches.push((watch.await.expect("served"), range, from));
+        if turn % 20 == 10 {
+            let range = KeyRange::between(key(turn * 200 - 2_000), key(turn * 200 + 1_900));
+            deletes.push(tokio::spawn(client.delete_range(range).into_future()));
+        }
+        let offset = random.random_range(0..1_000);
+        let puts = (offset..KEYS).step_by(1_000).map(|number| Step::put(key(number), "again"));
+        revision = client.txn(Txn::new().then(puts)).await.expect("served").revision;
+    }
+    for delete in deletes {
+        assert!(delete.await.expect("no panic").expect("served").deleted >= 3_900);
+    }
+    let last = client.put("end", "").await.expect("served").revision;
+    let mut all = client.watch(KeyRange::all()).from_revision(start).await.expect("served");
+    let history = read_through(&mut all, last).await;
+    for (mut watch, range, from) in watches {
+        let own =
+            history.iter().filter(|it| it.kv.mod_revision >= from && range.contains(&it.kv.key));
+        assert!(read_through(&mut watch, last).await.iter().eq(own), "{range:?} from {from}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

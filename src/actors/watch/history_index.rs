@@ -66,6 +66,10 @@ impl HistoryIndex {
         mut from: Revision,
         to: u64,
     ) -> Result<NextRead, StorageError> {
+        if from.main > view.settled_revision() {
+            return Ok(NextRead::Read { from, to });
+        }
+        let to = to.min(view.settled_revision());
         let end = Revision::new(to + 1, 0);
         let mut next = match self.part_at(from) {
             None => Some(self.index(view, from, to)?),

@@ -10,10 +10,13 @@
 //! - The hub dispatches each revision once, in order. A watch is marked with a revision before
 //!   `seen` advances to it. Both happen under one lock, as does the end of catching up, so no event
 //!   is missed or delivered twice.
+//! - The hub does not wait for a staged delete. Before it passes one, the watches of that range fall
+//!   back to the history, where they wait until the hub sees the delete finished.
 //! - Without watches the hub reads nothing, so it adds no cost to a put.
 //! - Memory is bounded: the events of the latest revisions, an index of older ones, and a few
 //!   numbers for each watch.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -27,7 +30,7 @@ use super::recent::{REVISION_BYTES_MAX, RecentEvents, RevisionEvents, bytes_of};
 use crate::machine::StateView as _;
 use crate::storage::StorageError;
 use crate::storage::state::View;
-use crate::types::{CreateWatch, Event, Revision, WatchEnd};
+use crate::types::{CreateWatch, Event, Revision, StagedDelete, WatchEnd};
 
 /// How many bytes of events the hub reads at a time.
 const FEED_BYTES: usize = 1 << 20;
@@ -54,6 +57,8 @@ struct HubState {
     seen: u64,
     /// Whether the next revision is a large one that is being dispatched in parts.
     is_in_large: bool,
+    /// The dispatched revisions that have unfinished deletes.
+    unfinished: BTreeSet<u64>,
 }
 
 impl WatchHub {
@@ -126,6 +131,11 @@ impl WatchHub {
         self.state().seen
     }
 
+    /// Returns whether a watch that is not ready may be waiting for a staged delete.
+    pub(crate) fn has_unfinished_deletes(&self) -> bool {
+        !self.state().unfinished.is_empty()
+    }
+
     /// Adds a watch. If it starts at a revision that was already dispatched, it reads the history
     /// first.
     ///
@@ -183,21 +193,21 @@ impl WatchHub {
         &self.inner.history
     }
 
-    /// Returns whether there are revisions to dispatch. Without watches, it skips ahead to
-    /// `settled`.
-    pub(super) fn wants(&self, settled: u64) -> bool {
+    /// Returns whether there are revisions to dispatch, or deletes to check. Without watches, it
+    /// skips ahead to `settled`.
+    pub(super) fn wants(&self, revision: u64, settled: u64) -> bool {
         let mut state = self.state();
         if state.index.len() > 0 {
-            return settled > state.seen;
+            return revision > state.seen || !state.unfinished.is_empty();
         }
         state.pass(settled);
         false
     }
 
-    /// Dispatches the changes up to the settled revision of `view`, reading at most `pages_max`
+    /// Dispatches the changes up to the revision of `view`, reading at most `pages_max`
     /// pages. Returns whether it got that far.
     pub(super) fn feed(&self, view: &View, pages_max: usize) -> Result<bool, StorageError> {
-        let to = view.settled_revision();
+        let (to, deletes) = (view.revision(), view.staged_deletes());
         let mut from = Revision::new(self.seen() + 1, 0);
         // Recently compacted history is still on disk, so a watch that is in sync does not miss it.
         let is_first = from.main == 1;
@@ -205,22 +215,26 @@ impl WatchHub {
             && (is_first || from.main < view.first_complete_revision()?)
         {
             // The state was replaced by a snapshot, or this node was far behind.
-            self.skip(view.compact_revision());
+            self.skip(view.compact_revision(), deletes);
             from = Revision::new(view.compact_revision() + 1, 0);
         }
         let mut revision = OneRevision::new(from.main);
         let mut pages = 0;
         while from.main <= to {
-            let page = view.events(from, to, FEED_BYTES)?;
+            let page = view.written_events(from, to, FEED_BYTES)?;
             for (at, event) in page.events {
                 if at.main > revision.main {
-                    self.dispatch(std::mem::replace(&mut revision, OneRevision::new(at.main)));
+                    let complete = std::mem::replace(&mut revision, OneRevision::new(at.main));
+                    self.dispatch(complete, deletes);
                 }
                 revision.bytes += bytes_of(std::slice::from_ref(&event));
                 revision.events.push(event);
                 if revision.bytes > REVISION_BYTES_MAX {
                     // The revision is too large to cache, so each watch reads it from the history.
                     let mut state = self.state();
+                    state.hold_back(revision.main, deletes);
+                    // The revisions just before it may have no events yet.
+                    state.seen = state.seen.max(revision.main - 1);
                     state.is_in_large = true;
                     mark(&state.index, revision.main, &revision.events);
                     (revision.is_large, revision.bytes) = (true, 0);
@@ -235,13 +249,14 @@ impl WatchHub {
                 return Ok(false);
             }
         }
-        self.dispatch(revision);
-        self.finish(to);
+        self.dispatch(revision, deletes);
+        self.finish(to, deletes);
         Ok(true)
     }
 
     /// Marks the watches that a revision affects, and caches its events for them.
-    fn dispatch(&self, OneRevision { main, events, is_large, .. }: OneRevision) {
+    fn dispatch(&self, revision: OneRevision, deletes: &[StagedDelete]) {
+        let OneRevision { main, events, is_large, .. } = revision;
         if events.is_empty() && !is_large {
             return;
         }
@@ -250,6 +265,7 @@ impl WatchHub {
             // An abandoned feed has already dispatched it.
             return;
         }
+        state.hold_back(main, deletes);
         mark(&state.index, main, &events);
         if !is_large {
             state.recent.push(main, events.into());
@@ -257,16 +273,25 @@ impl WatchHub {
         state.pass(main);
     }
 
-    fn finish(&self, to: u64) {
-        self.state().pass(to);
+    /// Passes the revision `to` of a view, and wakes the watches if a delete has finished in that view.
+    fn finish(&self, to: u64, deletes: &[StagedDelete]) {
+        let mut state = self.state();
+        state.hold_back(to, deletes);
+        state.pass(to);
+        let before = state.unfinished.len();
+        state.unfinished.retain(|&it| it > to || deletes.iter().any(|open| open.revision == it));
+        if state.unfinished.len() < before {
+            state.wake_behind();
+        }
     }
 
     /// Skips revisions that the hub can no longer read. Every watch falls back to the history,
     /// where it finds out whether it missed anything.
-    fn skip(&self, to: u64) {
+    fn skip(&self, to: u64, deletes: &[StagedDelete]) {
         let mut state = self.state();
         let from = Revision::new(state.seen + 1, 0);
         state.index.visit_all(&mut |watch| watch.fall_behind(from));
+        state.hold_back(to, deletes);
         state.pass(to);
     }
 }
@@ -276,12 +301,28 @@ impl HubState {
     fn pass(&mut self, to: u64) {
         self.seen = self.seen.max(to);
         if std::mem::take(&mut self.is_in_large) {
+            self.wake_behind();
+        }
+    }
+
+    /// Sends the watches to the history that would otherwise miss tombstones when the hub passes `to`.
+    fn hold_back(&mut self, to: u64, deletes: &[StagedDelete]) {
+        for delete in deletes.iter().filter(|it| self.seen < it.revision && it.revision <= to) {
+            self.unfinished.insert(delete.revision);
             self.index.visit_all(&mut |watch| {
-                if watch.behind().is_some() {
-                    watch.stay_ready();
+                if watch.range.overlaps(&delete.range) {
+                    watch.fall_behind(Revision::new(delete.revision, 0));
                 }
             });
         }
+    }
+
+    fn wake_behind(&self) {
+        self.index.visit_all(&mut |watch| {
+            if watch.behind().is_some() {
+                watch.stay_ready();
+            }
+        });
     }
 }
 
@@ -320,7 +361,7 @@ mod tests {
         assert!(ready.take().is_some(), "it may have missed a part");
         hub.catch_up(&watch, 0);
         assert!(ready.is_empty(), "there is nothing to read yet");
-        hub.dispatch(OneRevision { is_large: true, ..OneRevision::new(1) });
+        hub.dispatch(OneRevision { is_large: true, ..OneRevision::new(1) }, &[]);
         assert!(ready.take().is_some() && watch.behind().is_some());
         hub.catch_up(&watch, 1);
         assert!(ready.is_empty() && watch.behind().is_none());

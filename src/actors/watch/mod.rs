@@ -87,8 +87,8 @@ async fn feed(raft: RaftHandle, hub: WatchHub) {
         let revision = applied.borrow_and_update().revision;
         let first = deletes.borrow_and_update().open.first().map(|delete| delete.revision);
         let settled = first.map_or(revision, |first| first - 1);
-        if hub.wants(settled)
-            && let Err(error) = feed_once(&raft, &hub, settled).await
+        if hub.wants(revision, settled)
+            && let Err(error) = feed_once(&raft, &hub, revision).await
         {
             tracing::debug!(%error, "cannot read the state for watches; retrying");
             sleep(RETRY_PAUSE).await;
@@ -103,7 +103,7 @@ async fn feed(raft: RaftHandle, hub: WatchHub) {
     }
 }
 
-async fn feed_once(raft: &RaftHandle, hub: &WatchHub, settled: u64) -> Result<(), RequestError> {
+async fn feed_once(raft: &RaftHandle, hub: &WatchHub, revision: u64) -> Result<(), RequestError> {
     let read = |pages_max| {
         let (raft, hub) = (raft.clone(), hub.clone());
         move || {
@@ -112,7 +112,7 @@ async fn feed_once(raft: &RaftHandle, hub: &WatchHub, settled: u64) -> Result<()
         }
     };
     // One page is cheap enough to read inline, but a revision may have a million changes.
-    if settled.saturating_sub(hub.seen()) <= INLINE_READ_MAX && read(1)()? {
+    if revision.saturating_sub(hub.seen()) <= INLINE_READ_MAX && read(1)()? {
         return Ok(());
     }
     blocking(read(usize::MAX)).await.map(drop)

@@ -278,10 +278,14 @@ impl Watcher {
 
     /// Returns the main revision up to which every watch has received every change, or `None` while
     /// events are pending.
-    fn progress(&self) -> Option<u64> {
-        // Read this first: every watch that a seen revision affects is already marked as ready.
-        let seen = self.backend().watches.seen();
-        self.ready.is_empty().then_some(seen)
+    fn progress(&self, watches: &Watches) -> Option<u64> {
+        // The order matters. Every watch that a seen revision affects is ready or waits for a delete,
+        // and one that stops waiting becomes ready.
+        let hub = &self.backend().watches;
+        let seen = hub.seen();
+        let waits =
+            hub.has_unfinished_deletes() && watches.by_id.values().any(|it| it.behind().is_some());
+        (!waits && self.ready.is_empty()).then_some(seen)
     }
 
     /// Returns about `bytes_max` of pending updates, and waits up to `wait` for some.
@@ -327,7 +331,7 @@ impl Watcher {
             }
             let updates = self.take(&mut watches, bytes_max).await?;
             // Read this under the lock, so that no watch is added or cancelled in between.
-            let progress_revision = self.progress();
+            let progress_revision = self.progress(&watches);
             drop(watches);
             if !updates.is_empty() || self.report_requested.swap(false, Ordering::Relaxed) {
                 return Ok(Deliveries { updates, progress_revision });

@@ -105,11 +105,16 @@ impl Watcher {
                 let compact_revision = raft.compact_revision();
                 return Ok(WatchStep::End(WatchEnd::Compacted { compact_revision }));
             }
-            if view.settled_revision() < seen {
+            if view.revision() < seen {
                 return Err(StreamFault::Behind.into());
             }
+            let to = view.settled_revision_of(&watch.range, from.main).min(seen);
+            if from.main > to {
+                // The hub wakes the watch when the staged delete of its keys has finished.
+                return Ok(WatchStep::Nothing);
+            }
             let unreadable = |error| raft.unreadable(&error);
-            let found = hub.history().find(&view, &watch.range, from, seen).map_err(unreadable)?;
+            let found = hub.history().find(&view, &watch.range, from, to).map_err(unreadable)?;
             let (next, step) = match found {
                 NextRead::SkipTo(next) => (next, WatchStep::Nothing),
                 NextRead::Read { from, to } => {

@@ -3,9 +3,8 @@
 //! The history is spread over the generations in memory and the tables. Each source is in revision
 //! order, and where two overlap they agree, so they are merged by revision.
 //!
-//! A staged delete adds tombstones at a past revision. Events are therefore read only up to the
-//! revision before the first unfinished delete ([`View::settled_revision`]), below which the
-//! history is final.
+//! A staged delete adds tombstones at a past revision. The whole history is final only below the
+//! first unfinished delete ([`View::settled_revision`]), but that of other keys is not affected.
 
 use std::ops::Bound;
 
@@ -48,6 +47,13 @@ impl View {
     /// unfinished staged delete.
     pub fn settled_revision(&self) -> u64 {
         self.deletes.first().map_or(self.revision, |delete| delete.revision - 1)
+    }
+
+    /// Returns the last main revision up to which the history of `range` is final, for a reader that
+    /// starts at main revision `from`.
+    pub(crate) fn settled_revision_of(&self, range: &KeyRange, from: u64) -> u64 {
+        let first = self.deletes.iter().find(|it| it.revision >= from && it.range.overlaps(range));
+        first.map_or(self.revision, |delete| delete.revision - 1)
     }
 
     /// Returns the first main revision from which all events are still stored. That is the compact
@@ -100,7 +106,7 @@ impl View {
     }
 
     /// Like [`events`](Self::events), but the tombstones that are not written yet may be missing.
-    pub(super) fn written_events(
+    pub(crate) fn written_events(
         &self,
         from: Revision,
         to: u64,

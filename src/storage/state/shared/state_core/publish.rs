@@ -126,13 +126,14 @@ impl StateCore {
         let old_head = std::mem::replace(&mut *head, next);
         let old_sessions = std::mem::replace(&mut *self.sessions.write(), sessions);
         self.unflushed_bytes.give_back(self.unflushed_bytes());
+        // Whoever sees a revision must also see its unfinished deletes.
+        let deletes = Arc::clone(&head.position.deletes);
+        self.deletes.send_modify(|known| known.open = deletes);
         self.applied.send_replace(head.position.published());
         self.access.send_replace(Arc::clone(&head.access));
         self.durable.send_replace(head.position.applied);
         self.peer_addrs.send_replace(head.peer_addrs());
         self.node_registry.send_replace(Arc::clone(&head.node_registry));
-        let deletes = Arc::clone(&head.position.deletes);
-        self.deletes.send_modify(|known| known.open = deletes);
         drop(head);
         // Drop these outside the lock, because that may close the old environment and frees large
         // tables.
