@@ -24,6 +24,7 @@ GRPC_WORKLOADS = {
     "get": (64, "get"),
     "page": (4, "range --page 500"),
     "count": (2, "range --page 0"),
+    "put-1": (1, "put --value-size 256"),
     "put": (64, "put --value-size 256"),
     "swap": (64, "txn --value-size 4096"),
     "put-64k": (8, "put --value-size 65536 --key-space 1000"),
@@ -80,7 +81,10 @@ def loaded(system: type[ChainfireByGrpc | EtcdAsByKubeadm], arguments: argparse.
 def measure_one(cluster: Cluster, name: str, arguments: argparse.Namespace) -> Figures:
     clients, text = GRPC_WORKLOADS[name]
     workload = text.split()
-    options = ["--spread", "--clients", clients, "--conns", min(clients, CONNECTIONS_MAX)]
+    options = ["--clients", clients, "--conns", min(clients, CONNECTIONS_MAX)]
+    # A single client uses the leader, so that its result does not depend on the election.
+    if clients > 1:
+        options.append("--spread")
     if "--key-space" not in workload:
         options += ["--key-space", arguments.key_space]
     settle(cluster)
