@@ -188,7 +188,7 @@ impl PeerCalls {
             Request::Seed { request } => boxed!(Seed, snapshots.seed(request)),
             Request::SnapshotAbandon {} => boxed!(SnapshotAbandon, snapshots.abandon_received()),
             Request::Cluster { request } => {
-                boxed!(Cluster, self.members.execute_here(request, deadline))
+                boxed!(Cluster, self.members.execute_for_peer(caller.node_id, request, deadline))
             }
             Request::CheckStanding {} => {
                 self.members.start_membership_check();

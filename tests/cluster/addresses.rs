@@ -79,6 +79,26 @@ async fn updated_members_serve_until_and_after_they_restart_at_their_new_address
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_moved_reconnects_although_the_leader_has_moved_too() {
+    let mut cluster = started().await;
+    cluster.nodes[2].kill();
+    cluster.client().put("key", "without n3").await.expect("two members have a quorum");
+    let to = free_address();
+    update(&cluster, 0, to).await;
+    cluster.client_of(0).put("key", "after the update").await.expect("acknowledged");
+    cluster.nodes[0].peer = to;
+    cluster.nodes[0].restart();
+    eventually("n1 leads", async || {
+        cluster.client().cluster().move_leader(Some("n1".to_owned())).await.ok()
+    })
+    .await;
+    cluster.nodes[2].peer = free_address();
+    cluster.nodes[2].restart();
+    check_all_serve(&cluster).await;
+    wait_listed(&cluster, |index| cluster.nodes[index].peer.to_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn members_that_restart_with_aliases_of_their_addresses_are_not_treated_as_copies() {
     let mut cluster = started().await;
     let mut forwarded = Vec::new();

@@ -68,11 +68,7 @@ impl MembershipHandle {
         loop {
             let tried = match self.context.members.remote_leader() {
                 None => self.execute_here(request.clone(), deadline).await,
-                Some((leader, peer_addr)) => {
-                    let lane = self.context.members.connection(leader, &peer_addr, Lane::Control);
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    lane.cluster(request.clone(), left).await.map_err(forward_error)
-                }
+                Some(leader) => self.forward(leader, request.clone(), deadline).await,
             };
             match tried {
                 Err(RequestError::Unavailable { .. }) if Instant::now() < give_up => {
@@ -83,7 +79,41 @@ impl MembershipHandle {
         }
     }
 
-    /// Executes a request on this node, which must be the leader. Forwarded requests arrive here.
+    /// Executes the request of a peer. If it concerns that peer itself, a follower forwards it, because
+    /// a member that the leader cannot reach may not know the leader's address either. No request is
+    /// forwarded twice, because the follower is the caller of the second hop.
+    pub(crate) async fn execute_for_peer(
+        &self,
+        peer: NodeId,
+        request: ClusterRequest,
+        deadline: Instant,
+    ) -> Result<ClusterResponse, RequestError> {
+        let members = &self.context.members;
+        let may_forward = match &request {
+            ClusterRequest::MembershipStatus { node_id } => {
+                *node_id == peer && !members.was_removed(peer)
+            }
+            ClusterRequest::Update { node, .. } => node.parse() == Ok(peer),
+            _ => false,
+        };
+        match members.remote_leader().filter(|_| may_forward && members.has_recent_leader()) {
+            Some(leader) => self.forward(leader, request, deadline).await,
+            None => self.execute_here(request, deadline).await,
+        }
+    }
+
+    async fn forward(
+        &self,
+        (leader, peer_addr): (NodeId, String),
+        request: ClusterRequest,
+        deadline: Instant,
+    ) -> Result<ClusterResponse, RequestError> {
+        let lane = self.context.members.connection(leader, &peer_addr, Lane::Control);
+        let left = deadline.saturating_duration_since(Instant::now());
+        lane.cluster(request, left).await.map_err(forward_error)
+    }
+
+    /// Executes a request on this node, which must be the leader.
     ///
     /// # Errors
     /// As for [`execute`](Self::execute). Returns `Unavailable` if this node is not the leader.

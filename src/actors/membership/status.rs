@@ -9,8 +9,8 @@ use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 /// The timeout for one member's response, and the interval between two checks.
 pub(super) const STATUS_PAUSE: Duration = Duration::from_secs(2);
 
-/// Queries each known member in turn. A member responds if it is the leader or knows of the
-/// removal.
+/// Queries each known member in turn. A member responds if it reaches the leader or knows of
+/// the removal.
 pub(super) async fn ask(context: &MembershipContext) -> Option<MembershipStatus> {
     let node_id = context.raft.node().node_id;
     for member in context.members.list().into_iter().filter(|member| member.id != node_id) {
@@ -24,7 +24,7 @@ pub(super) async fn ask(context: &MembershipContext) -> Option<MembershipStatus>
     None
 }
 
-/// Logs the likely causes when no known member leads. A removed node learns of its removal only
+/// Logs the likely causes when no known member responds. A removed node learns of its removal only
 /// from a member that it knows.
 pub(super) fn report_unanswered(context: &MembershipContext) {
     let node_id = context.raft.node().node_id;
@@ -32,7 +32,7 @@ pub(super) fn report_unanswered(context: &MembershipContext) {
     let others: Vec<_> = others.map(|it| format!("{} ({})", it.name, it.peer_addr)).collect();
     tracing::warn!(
         members = others.join(", "),
-        "none of the members that this node knows leads a quorum: they are down or cut off, or this \
+        "none of the members that this node knows has a leader: they are down or cut off, or this \
          node was removed and they have left since; run 'chainfire doctor' with the endpoints of \
          this node and of the cluster, and keep the data directory"
     );
