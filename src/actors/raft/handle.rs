@@ -133,6 +133,11 @@ impl RaftHandle {
         self.parts.election.without_leader()
     }
 
+    /// Returns whether failed connections made this node give up leadership within the last `period`.
+    pub(crate) fn was_isolated_within(&self, period: Duration) -> bool {
+        self.parts.election.was_isolated_within(period)
+    }
+
     /// Returns whether this node believes that it is the leader.
     pub fn is_leader(&self) -> bool {
         self.parts.engine.is_leader()

@@ -6,7 +6,7 @@
 //! writes nothing.
 //!
 //! # Invariants
-//! - A failover that takes less than [`CONFIRM_TIMEOUT`] is not a fault.
+//! - A failover that takes less than [`CONFIRM_TIMEOUT`] is not a fault, unless this node caused it.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
 //! - [`StreamFault::Stopping`] is final.
 
@@ -25,6 +25,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The timeout of a barrier. Together with [`PAUSE`], it leaves clients 2 s out of 5 s to switch to
 /// another node.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// The timeout on a former leader that has just found itself isolated. The other members' clients have
+/// already paused until then, and those that queue for a lock also wait for this node's clients.
+const ISOLATED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause after a barrier that failed before its deadline.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -72,7 +76,9 @@ async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
         let progress = raft.progress();
         progress.leader_id.map(|leader_id| (leader_id, progress.term))
     };
-    let (before, deadline) = (leadership(), Instant::now() + CONFIRM_TIMEOUT);
+    let is_isolated = raft.was_isolated_within(CONFIRM_TIMEOUT);
+    let timeout = if is_isolated { ISOLATED_TIMEOUT } else { CONFIRM_TIMEOUT };
+    let (before, deadline) = (leadership(), Instant::now() + timeout);
     while Instant::now() < deadline {
         if raft.read_barrier(deadline).await.is_ok() {
             return None;
@@ -81,6 +87,6 @@ async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
     }
     // A newly elected leader, or one that has just gone silent, is no evidence of a quorum.
     let was_led = before.is_some() && before == leadership();
-    let is_heard = raft.without_leader() < CONFIRM_TIMEOUT / 2;
+    let is_heard = raft.without_leader() < timeout / 2;
     Some(if was_led && is_heard { StreamFault::Behind } else { StreamFault::NoQuorum })
 }

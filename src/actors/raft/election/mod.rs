@@ -9,7 +9,7 @@ mod timings;
 mod votes;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
@@ -33,6 +33,8 @@ pub struct Election {
     connection_ended: Notify,
     /// The term that the last leadership transfer asked this node to lead.
     transfer_term: Mutex<Option<u64>>,
+    /// When this node last gave up leadership because its own connections had failed.
+    isolated_at: Mutex<Option<Instant>>,
 }
 
 impl Election {
@@ -40,8 +42,16 @@ impl Election {
     pub fn new(engine: Arc<Engine>, config: &RaftConfig) -> Self {
         let timings = Timings::new(config);
         let silence = Mutex::new(Silence::new(timings, monotonic()));
-        let (disconnected, connection_ended, transfer_term) = Default::default();
-        Self { engine, timings, silence, disconnected, connection_ended, transfer_term }
+        let (disconnected, connection_ended, transfer_term, isolated_at) = Default::default();
+        Self {
+            engine,
+            timings,
+            silence,
+            disconnected,
+            connection_ended,
+            transfer_term,
+            isolated_at,
+        }
     }
 
     /// Records that an append with this vote has arrived. Appends from a deposed leader are
@@ -74,6 +84,16 @@ impl Election {
     /// Returns whether there was evidence of a leader within the maximum election timeout.
     pub fn has_recent_leader(&self) -> bool {
         self.without_leader() <= self.timings.limit_max()
+    }
+
+    /// Records that this leader is connected with only a minority, and gives up leadership.
+    pub fn record_isolation(&self) {
+        *self.isolated_at.lock() = Some(monotonic());
+    }
+
+    /// Returns whether that happened within the last `period`.
+    pub fn was_isolated_within(&self, period: Duration) -> bool {
+        self.isolated_at.lock().is_some_and(|at| monotonic() < at + period)
     }
 
     /// Records that the last connection from `peer` to this node has closed.

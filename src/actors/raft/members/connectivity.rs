@@ -46,6 +46,7 @@ impl RaftMembers {
                 && let Some(successor) = Box::pin(self.better_connected()).await
             {
                 let reason = "connections to or from most voters fail; check this node's peer port";
+                self.election.record_isolation();
                 self.transfer_leadership(successor, reason).await;
             }
         }
