@@ -4,6 +4,7 @@
 //! of the client's messages. `websocket` lets a client send them one by one.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use serde::Serialize;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::Code;
 use tonic::body::Body;
 
@@ -29,6 +30,7 @@ use super::methods::Handler;
 use super::request_body::{LimitedBody, SMALL_MESSAGE_BYTES};
 use super::signed;
 use crate::auth::CheckedHead;
+use crate::runtime::with_deadline;
 
 /// The maximum number of bytes that are read and discarded from a refused request.
 const DISCARD_BYTES_MAX: usize = 4 * 1_024 * 1_024;
@@ -108,8 +110,11 @@ pub(super) async fn call(
             refuse(&Failure::NO_LEADER)
         }
         Handler::Unary(handler) => {
-            let response =
-                timeout(context.overall, handler(Arc::clone(&api), context, message)).await;
+            let response = with_deadline(
+                Instant::now() + context.overall,
+                pin!(handler(Arc::clone(&api), context, message)),
+            )
+            .await;
             let response = response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN));
             let written = response.and_then(|framed| Ok((types.write(framed.message())?, framed)));
             match written {

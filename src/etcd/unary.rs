@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::Read as _;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context as Waker, Poll, ready};
 
@@ -13,7 +13,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
-use tokio::time::timeout;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -24,6 +24,7 @@ use super::message::{FRAME_HEAD_BYTES, Framed, Responses};
 use super::methods::UnaryHandler;
 use super::request_body::LimitedBody;
 use crate::bounded::{Bounded, is_too_long};
+use crate::runtime::with_deadline;
 use crate::telemetry::GrpcCall;
 
 /// Serves a call.
@@ -62,7 +63,8 @@ async fn call(
     if context.needs_leader && !api.service.has_leader() {
         return Err(Failure::NO_LEADER);
     }
-    let response = timeout(context.overall, handler(api, context, message)).await;
+    let deadline = Instant::now() + context.overall;
+    let response = with_deadline(deadline, pin!(handler(api, context, message))).await;
     response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN))
 }
 

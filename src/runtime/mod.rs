@@ -13,6 +13,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "every other module starts its work here")]
 
+mod deadline;
 mod injection;
 mod tasks;
 mod tree;
@@ -25,6 +26,7 @@ use std::{io, thread};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
+pub use deadline::with_deadline;
 pub use injection::panic_point;
 pub use tasks::{TaskKind, TaskStatus, Tasks};
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Runs one call of a front end, with admission, a deadline and metrics.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use super::rate_limit::NotAdmitted;
 use super::session::Session;
 use crate::rpc::message::Method;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
+use crate::runtime::with_deadline;
 use crate::types::RequestError;
 
 /// How often the first of a user's waiting calls retries admission.
@@ -43,8 +45,8 @@ impl FrontEnd {
         let outcome = match &permit {
             Err(refused) => Err((*refused).into()),
             Ok(_) => {
-                let ended = timeout_at(deadline, work(deadline)).await;
-                ended.unwrap_or_else(|_elapsed| Err(method.overdue()))
+                let ended = with_deadline(deadline, pin!(work(deadline))).await;
+                ended.unwrap_or_else(|| Err(method.overdue()))
             }
         };
         if let (Ok(mut permit), Ok(response)) = (permit, &outcome) {

@@ -12,6 +12,7 @@
 mod confirm;
 mod queue;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use crate::actors::raft::engine::{Engine, Leadership};
 use crate::actors::trust::Duty;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError};
+use crate::runtime::with_deadline;
 use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::{LogId, NodeId, RequestError};
 
@@ -59,8 +61,8 @@ impl Reads {
             // The node may have become untrusted in the meantime.
             self.engine.trust().check_serves()
         };
-        let outcome = timeout_at(deadline, fresh).await;
-        outcome.map_err(|_| RequestError::Unavailable { reason: reason.to_owned() })?
+        let outcome = with_deadline(deadline, pin!(fresh)).await;
+        outcome.ok_or_else(|| RequestError::Unavailable { reason: reason.to_owned() })?
     }
 
     /// Confirms this node's leadership and returns the read index. Peers' requests arrive here, and

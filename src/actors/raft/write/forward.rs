@@ -6,6 +6,7 @@
 //! - Each write keeps its own request ID, deadline and outcome. A caller that gives up affects no
 //!   other, and a batch is cancelled only when all its callers have given up.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use super::propose::{late, unknown};
 use crate::rpc::peer::{
     AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, Lane, PeerCallError, PeerConnection,
 };
+use crate::runtime::with_deadline;
 use crate::types::{NodeId, RequestError};
 
 /// How long the response to a forwarded write waits for this node to apply the write too. A node
@@ -44,9 +46,9 @@ impl Writes {
             .then(|| self.forwards.push_write(&leader, write, deadline))
             .flatten()
         {
-            Some(outcome) => match timeout_at(deadline, outcome).await {
-                Ok(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
-                Err(_elapsed) => late(),
+            Some(outcome) => match with_deadline(deadline, pin!(outcome)).await {
+                Some(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
+                None => late(),
             },
             // Boxed, because this future is large and would otherwise enlarge that of every write.
             None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),

@@ -24,6 +24,7 @@ use crate::clock;
 use crate::consensus::{EncodedCommands, OutcomeCallback, TypeConfig};
 use crate::machine::OUTDATED;
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
+use crate::runtime::with_deadline;
 use crate::telemetry::SlowPart;
 use crate::types::command::stamp;
 use crate::types::entry_commands::join_commands;
@@ -99,7 +100,7 @@ impl Writes {
         let began = clock::monotonic();
         let attempt = match self.large_writes.begin(write, written) {
             Ok(outcome) => attempted(outcome, deadline).await,
-            Err(written) => timeout_at(deadline, written).await.unwrap_or_else(|_| late()),
+            Err(written) => with_deadline(deadline, pin!(written)).await.unwrap_or_else(late),
         };
         if let Some(took) = self.slow.is_slow(began) {
             let (name, trace) = ("commit and apply", write.request_id);

@@ -1,0 +1,92 @@
+//! Timeouts that share one timer for a request.
+//!
+//! Each layer of a request limits its own wait, so that it can say what timed out. Only the layer
+//! with the earliest deadline needs a timer, which wakes the layers inside it too.
+
+use std::pin::{Pin, pin};
+use std::task::Poll;
+
+use tokio::time::{Instant, sleep_until};
+
+tokio::task_local! {
+    /// The earliest deadline of the calls that enclose the future being polled.
+    static EARLIEST: Instant;
+}
+
+/// Runs `work` until `deadline`, and returns `None` if it has not finished by then.
+///
+/// `work` must end with this call, because calls inside it rely on this one's timer. It is pinned by
+/// the caller so that a large future is not copied.
+pub async fn with_deadline<F: Future>(
+    deadline: Instant,
+    mut work: Pin<&mut F>,
+) -> Option<F::Output> {
+    let mut timer = pin!(None);
+    std::future::poll_fn(|context| {
+        let enclosing = EARLIEST.try_with(|it| *it).ok().filter(|it| *it <= deadline);
+        let earliest = enclosing.unwrap_or(deadline);
+        if let Poll::Ready(output) = EARLIEST.sync_scope(earliest, || work.as_mut().poll(context)) {
+            return Poll::Ready(Some(output));
+        }
+        if Instant::now() >= deadline {
+            return Poll::Ready(None);
+        }
+        if enclosing.is_none() && timer.is_none() {
+            timer.set(Some(sleep_until(deadline)));
+        }
+        timer.as_mut().as_pin_mut().map_or(Poll::Pending, |it| it.poll(context).map(|()| None))
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_innermost_layer_with_the_earliest_deadline_times_out() {
+        for (seconds, expected, after) in [
+            ([1, 1, 1], Some(Some(None)), 1),
+            ([3, 2, 1], Some(Some(None)), 1),
+            ([2, 3, 2], Some(Some(None)), 2),
+            ([3, 1, 2], Some(None), 1),
+            ([1, 3, 2], None, 1),
+        ] {
+            let start = Instant::now();
+            let [outer, middle, inner] = seconds.map(|it| start + Duration::from_secs(it));
+            let work = pin!(pending::<()>());
+            let work = pin!(with_deadline(inner, work));
+            let work = pin!(with_deadline(middle, work));
+            assert_eq!(with_deadline(outer, work).await, expected, "{seconds:?}");
+            assert_eq!(start.elapsed().as_secs(), after, "{seconds:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sibling_has_its_own_timer() {
+        let start = Instant::now();
+        let wait = async |seconds| {
+            with_deadline(start + Duration::from_secs(seconds), pin!(pending::<()>())).await;
+            start.elapsed().as_secs()
+        };
+        assert_eq!(tokio::join!(wait(1), wait(2)), (1, 2));
+    }
+
+    #[tokio::test]
+    async fn finished_work_does_not_time_out() {
+        assert_eq!(with_deadline(Instant::now(), pin!(ready(7))).await, Some(7));
+    }
+
+    #[tokio::test]
+    async fn work_that_is_never_idle_times_out() {
+        let busy = pin!(async {
+            loop {
+                tokio::task::consume_budget().await;
+            }
+        });
+        assert!(with_deadline(Instant::now() + Duration::from_millis(5), busy).await.is_none());
+    }
+}
