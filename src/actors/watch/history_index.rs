@@ -22,6 +22,8 @@ use crate::types::{Event, KeyRange, Revision};
 const BYTES_MAX: usize = 16 << 20;
 /// The amount of history in one part.
 const PART_BYTES: usize = 2 << 20;
+/// The maximum number of parts that one search indexes.
+const NEW_PARTS_MAX: usize = 8;
 /// The memory that a part or one of its keys takes, besides the key itself.
 const OVERHEAD_BYTES: usize = 64;
 
@@ -58,7 +60,7 @@ struct Part {
 
 impl HistoryIndex {
     /// Looks for changes in `range` from `from` to the end of main revision `to`, all of which `view`
-    /// must have. Blocks while it indexes at most one part.
+    /// must have. Blocks while it indexes at most [`NEW_PARTS_MAX`] parts.
     pub(crate) fn find(
         &self,
         view: &View,
@@ -71,16 +73,17 @@ impl HistoryIndex {
         }
         let to = to.min(view.settled_revision());
         let end = Revision::new(to + 1, 0);
-        let mut next = match self.part_at(from) {
-            None => Some(self.index(view, from, to)?),
-            known => known,
-        };
-        while let Some(part) = next.filter(|_| from < end) {
+        let mut new_parts = 0..NEW_PARTS_MAX;
+        while from < end {
+            let part = match self.part_at(from) {
+                Some(part) => part,
+                None if new_parts.next().is_some() => self.index(view, from, to)?,
+                None => break,
+            };
             if let Some((first, last)) = part.changes(range, from).filter(|it| it.0 < end) {
                 return Ok(NextRead::Read { from: first, to: last.main.min(to) });
             }
             from = part.revisions.end;
-            next = self.part_at(from);
         }
         Ok(NextRead::SkipTo(from.min(end)))
     }
