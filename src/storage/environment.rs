@@ -312,11 +312,17 @@ impl Environment {
     }
 }
 
-/// Limits a map to its share of the address space (`ulimit -v`): the log and two epochs of the
-/// state are mapped at once, and the heap needs the rest.
+/// Limits a map to its share of the address space: two epochs of the state and one that is being
+/// loaded may be mapped at once, and the heap needs the rest.
 fn mappable(map_bytes: u64) -> u64 {
     let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
-    limit.map_or(map_bytes, |limit| map_bytes.min(limit / 5))
+    map_bytes.min(address_space_bytes(limit, (&raw const limit).addr() as u64) / 5)
+}
+
+/// Estimates the size of the address space from `ulimit -v` and from the address of a stack, which
+/// Linux places near its end. Some arm64 kernels, such as that of a Raspberry Pi, have only 39 bits.
+fn address_space_bytes(limit: Option<u64>, stack_address: u64) -> u64 {
+    stack_address.max(1 << 39).min(limit.unwrap_or(u64::MAX))
 }
 
 /// Preallocates `bytes` after offset `end` without changing the length of the file.
