@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import math
 import os
 import statistics
 import subprocess
@@ -70,6 +71,13 @@ def settle(cluster: Cluster) -> None:
     os.sync()
 
 
+def device_written_bytes(directory: str) -> float:
+    """Return what the block device of a directory has received from all processes, or NaN if it has none."""
+    device = os.stat(directory).st_dev
+    counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(counters.read_text(encoding="ascii").split()[6]) * 512 if counters.exists() else math.nan
+
+
 @contextlib.contextmanager
 def loaded(system: type[ChainfireByGrpc | EtcdAsByKubeadm], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
     with system(directory, arguments.nodes, tools) as cluster:
@@ -89,13 +97,14 @@ def measure_one(cluster: Cluster, name: str, arguments: argparse.Namespace) -> F
         options += ["--key-space", arguments.key_space]
     settle(cluster)
     measure(cluster, workload, [*options, "--seconds", arguments.warmup])
-    before = cluster.written_bytes()
+    before, device_before = cluster.written_bytes(), device_written_bytes(cluster.directory)
     figures: Figures = measure(cluster, workload, [*options, "--seconds", arguments.seconds])
     nodes, operations = len(cluster.nodes), figures["ops"]
     return figures | {
         "cpu_us": figures["server_cpu_seconds"] * 1e6 / operations,
         "p99_ms": figures["p99_us"] / 1_000,
         "written_kib": (cluster.written_bytes() - before) / 1_024 / nodes / operations,
+        "device_kib": (device_written_bytes(cluster.directory) - device_before) / 1_024 / nodes / operations,
         "resident_mib": sum(figures["server_memory_bytes"]["resident"]) / MIB / nodes,
     }
 
@@ -119,6 +128,7 @@ def grpc_report(conditions: dict[str, object], results: dict[str, dict[str, list
         "p99 ms": ("p99_ms", ".1f"),
         "server CPU us/op": ("cpu_us", ".0f"),
         "KiB written a node/op": ("written_kib", ".1f"),
+        "the same at the device": ("device_kib", ".1f"),
         "resident MiB a node": ("resident_mib", ".0f"),
     }
     rows = []
