@@ -2,8 +2,8 @@
 //! leadership transfers.
 //!
 //! # Invariants
-//! - Every decision uses the membership as of a round that confirmed leadership. The change is
-//!   rejected if the membership has changed since.
+//! - Every decision uses a committed membership, after a round that confirmed leadership. The change
+//!   is rejected if the membership has changed since.
 
 use tokio::time::Instant;
 
@@ -32,6 +32,7 @@ pub(super) async fn execute(
     let is_final = matches!(request, ClusterRequest::MembershipStatus { node_id } if context.members.was_removed(node_id));
     if !is_final {
         context.raft.confirm_leadership(deadline).await?;
+        context.members.await_committed(deadline).await?;
     }
     match request {
         ClusterRequest::Join { request, held } => join(context, request, held, deadline).await,
@@ -257,7 +258,8 @@ fn membership_status(
     if node_registry.open_join_of(node).is_some() {
         return Ok(MembershipStatus::Joining);
     }
-    if context.members.view().contains(node) {
+    // This request does not wait for its turn, so a removal may have been appended meanwhile.
+    if context.members.view().contains(node) || context.members.is_applied_member(node) {
         return Ok(MembershipStatus::Member);
     }
     let join = node_registry.joins.values().rev().find(|join| join.node_id == node);

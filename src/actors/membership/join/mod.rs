@@ -119,11 +119,12 @@ impl Joins {
         let report = self.reporter(join.join_id, number);
         let (context, record) = (self.context.clone(), join.clone());
         let run = |outcome| run_step(outcome, cancelled.clone(), report.clone());
+        let mut queue = |step: BoxFuture<'static, Outcome>| {
+            changes.push(run(Box::pin(self.context.clone().when_committed(step))));
+        };
         let mut _tracking = None;
         match step {
-            JoinStep::Hold => {
-                changes.push(run(Box::pin(async move { context.hold(&record).await })))
-            }
+            JoinStep::Hold => queue(Box::pin(async move { context.hold(&record).await })),
             JoinStep::Seed => {
                 let report = move |event| report(JoinEventKind::Preseed(event));
                 let preseed =
@@ -132,18 +133,14 @@ impl Joins {
                 context.snapshot.preseed(preseed);
             }
             JoinStep::AddLearner => {
-                changes.push(run(Box::pin(async move { context.add_learner(&record).await })))
+                queue(Box::pin(async move { context.add_learner(&record).await }))
             }
             JoinStep::CatchUp => {
                 let catch_up = run(Box::pin(async move { context.catch_up(&record).await }));
                 self.myself.tasks().run_job("catch-up", catch_up);
             }
-            JoinStep::Promote => {
-                changes.push(run(Box::pin(async move { context.promote(&record).await })))
-            }
-            JoinStep::Undo => {
-                changes.push(run(Box::pin(async move { context.undo(&record).await })))
-            }
+            JoinStep::Promote => queue(Box::pin(async move { context.promote(&record).await })),
+            JoinStep::Undo => queue(Box::pin(async move { context.undo(&record).await })),
         }
         let (join, cancel) = (join.clone(), cancelled.drop_guard());
         let attempt = Attempt {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::plan::Outcome;
@@ -25,6 +26,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl MembershipContext {
+    /// Runs a step that changes the membership, once the outcome of earlier attempts is certain.
+    pub(super) async fn when_committed(self, step: BoxFuture<'static, Outcome>) -> Outcome {
+        match self.members.await_committed(Instant::now() + CHANGE_TIMEOUT).await {
+            Ok(()) => step.await,
+            Err(error) => failed(&error),
+        }
+    }
+
     pub(super) async fn hold(&self, join: &JoinRecord) -> Outcome {
         let view = self.members.view();
         if view.is_voter(join.node_id) {

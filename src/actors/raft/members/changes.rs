@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - Each change names the membership on which it was decided, and is rejected if that has changed.
-//! - A change with an unknown outcome is never treated as failed. Only the membership shows whether
-//!   it happened.
+//! - A change with an unknown outcome is never treated as failed. Only the committed membership shows
+//!   whether it happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, poll_fn};
@@ -14,15 +14,17 @@ use openraft::ChangeMembers;
 use openraft::Instant as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::Precondition;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::RaftMembers;
 use crate::consensus::{TypeConfig, log_id_from_openraft, log_id_to_openraft};
 use crate::failpoint::crash_point;
-use crate::types::{LogId, NodeId, PeerAddress};
+use crate::types::{LogId, NodeId, PeerAddress, RequestError};
 
 /// A node that has been silent for longer does not count as alive.
 const SILENT_MAX: Duration = Duration::from_secs(2);
+/// How often an uncommitted membership is checked again.
+const COMMIT_POLL: Duration = Duration::from_millis(5);
 
 /// The membership as this node knows it at one moment. On the leader, it includes each node's
 /// progress.
@@ -169,6 +171,30 @@ impl RaftMembers {
             last_log_index: metrics.last_log_index.unwrap_or(0),
             purged_index: metrics.purged.map(|log_id| log_id.index),
         }
+    }
+
+    /// Waits until this leader has applied the last membership in its log.
+    ///
+    /// Raft uses a membership as soon as it is appended, but the next leader may discard an
+    /// uncommitted one. So it does not prove that an earlier attempt at a change succeeded.
+    pub(in crate::actors) async fn await_committed(
+        &self,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let reason = loop {
+            let (applied, view) = (self.engine.applied_log_id(), self.view());
+            if !view.is_leader {
+                break "this node is not the leader";
+            }
+            if view.log_id <= applied {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                break "an earlier membership change is not committed yet";
+            }
+            sleep(COMMIT_POLL).await;
+        };
+        Err(RequestError::Unavailable { reason: reason.to_owned() })
     }
 
     /// Applies a change to the membership `decided_on`. This node must be the leader.

@@ -84,7 +84,12 @@ impl RaftMembers {
         let registry = self.node_registry();
         node <= registry.last_node_id
             && registry.open_join_of(node).is_none()
-            && !self.engine.state().is_member(node)
+            && !self.is_applied_member(node)
+    }
+
+    /// Returns whether a node is in the last membership that this node has applied.
+    pub(in crate::actors) fn is_applied_member(&self, node: NodeId) -> bool {
+        self.engine.state().is_member(node)
     }
 
     /// Returns whether this node is a member and its join has finished, according to its applied
