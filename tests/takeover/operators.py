@@ -63,7 +63,7 @@ class Operator:
 
     def __init__(self, cluster, seed):
         self.cluster, self.random, self.recorder = cluster, random.Random(seed), Recorder(cluster.members)
-        self.actions = []
+        self.actions, self.has_new_token = [], False
         self.begin_on_etcd()
 
     def begin_on_etcd(self):
@@ -118,6 +118,12 @@ class Operator:
         self.stop(member)
         self.cluster.replace(member, program=self.cluster.program)
         self.programs[member] = "etcd"
+        if member in self.wiped and self.has_new_token:
+            # Its flags now give another cluster ID, and Chainfire must never stop another cluster's member.
+            member.wait_logged("failed to publish local member")
+            client = self.recorder.clients[member]
+            expect(not client.attempt("Range", **ALL, serializable=True), "the emptied etcd serves reads")
+            self.stop(member)
         return True
 
     def wipe(self, member):
@@ -160,6 +166,7 @@ class Operator:
             way_back.restore(left.pop())
             for other in set(left) - self.entered - self.wiped:
                 self.cluster.replace(other, stop=signal.SIGKILL, program=self.cluster.program)
+        self.has_new_token = True
         self.begin_on_etcd()
         return True
 
