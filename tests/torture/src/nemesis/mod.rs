@@ -70,6 +70,9 @@ const SPARE: Machines = Machines::plain(3, 4);
 const SWITCHED: Machines = THREE.switched();
 const SWITCHED_FIVE: Machines = FIVE.switched();
 const POWERED: Machines = THREE.on(Disk::FileSystem);
+/// A cluster compacts early when a disk fills, but the checks read every revision back. The
+/// `lasting` and `small-disks` tests fill disks with compaction on.
+const FILLED: Machines = POWERED.configured("[history]\ncompact = false\n");
 const TRACKED: Machines = THREE.on(Disk::Tracked);
 const CLOCKED: Machines = THREE.with_clocks();
 
@@ -203,8 +206,8 @@ pub const ALL: &[Nemesis] = &[
         THREE.configured(SNAPSHOTS_OFTEN),
         |c, r| Box::pin(snapshots::fall_behind(c, r, true)),
     ),
-    nemesis("disk-full", "one disk full", POWERED, |c, r| Box::pin(disks::full(c, r))),
-    nemesis("disk-full-all", "all disks full", POWERED, |c, r| Box::pin(disks::all_full(c, r))),
+    nemesis("disk-full", "one disk full", FILLED, |c, r| Box::pin(disks::full(c, r))),
+    nemesis("disk-full-all", "all disks full", FILLED, |c, r| Box::pin(disks::all_full(c, r))),
     nemesis("disk-stall", "a disk hangs", POWERED, |c, r| Box::pin(disks::stall(c, r))),
     nemesis("power-all", "power loss on all nodes", POWERED, |c, r| {
         Box::pin(power::cut(c, r, true))
