@@ -2,6 +2,7 @@
 # Installs Chainfire from a release, without root. Nothing is installed unless the archive matches its checksum
 # and the binary runs. The work starts on the last line, so a script that was cut off in transit does nothing.
 set -eu
+umask 022
 
 usage='usage: sh install.sh [--from URL_OR_DIRECTORY] [--prefix DIRECTORY]
   --from    where the files of the release are
@@ -36,7 +37,7 @@ platform() {
     case "$(uname -sm)" in
     'Linux x86_64') echo linux-amd64 ;;
     'Linux aarch64') echo linux-arm64 ;;
-    *) fail "there is no binary for $(uname -sm); use the container image, or install with Cargo" ;;
+    *) fail "there is no binary for $(uname -sm); install with Cargo" ;;
     esac
 }
 
@@ -52,14 +53,20 @@ fetch() {
         wget -q -t 3 -T 60 -O "$work/$1" -- "$location"
     else
         fail "a download needs curl or wget; install one, or give --from a directory"
-    fi || fail "cannot get $location"
+    fi || fail "cannot get $location, or cannot save it in $prefix"
 }
 
 main() {
     parse_arguments "$@"
     [ -n "$release" ] || fail "give --from the URL or the directory of a release"
     [ -n "$prefix" ] || fail "give --prefix the directory to install in"
-    case "$prefix" in /*) ;; *) prefix="$PWD/$prefix" ;; esac
+    case "$prefix" in
+    /*) ;;
+    # A shell leaves the tilde of --prefix=~/x alone, and a directory with that name is dangerous to remove.
+    [~]*) fail "the shell did not expand the ~ in $prefix; write \$HOME instead" ;;
+    *) prefix="$PWD/$prefix" ;;
+    esac
+    prefix="${prefix%/}"
     platform="$(platform)"
 
     # Beside the binary, so that one rename replaces it, even while it runs. /tmp may also forbid running programs.
@@ -69,18 +76,19 @@ main() {
     trap 'exit 1' HUP INT TERM
 
     fetch SHA256SUMS
-    line="$(grep -m 1 -E "^[0-9a-f]{64}  chainfire-[0-9A-Za-z.+-]+-$platform\.tar\.gz$" "$work/SHA256SUMS")" ||
+    line="$(tr -d '\r' <"$work/SHA256SUMS" | grep -m 1 -E "^[0-9a-f]{64} [ *]chainfire-[0-9A-Za-z.+-]+-$platform\.tar\.gz$")" ||
         fail "the SHA256SUMS of $release lists no archive for $platform"
-    archive="${line##* }"
+    archive="${line##*[ *]}"
     fetch "$archive"
     checksum="$(sha256sum <"$work/$archive")"
     [ "${checksum%% *}" = "${line%% *}" ] || fail "$archive does not match its checksum; download it again"
 
-    (cd "$work" && tar -xzof "$archive" --strip-components 1)
+    (cd "$work" && tar -xzof "$archive" --strip-components 1) || fail "cannot unpack $archive in $prefix; nothing was installed"
     version="$("$work/bin/chainfire" --version)" ||
         fail "the binary does not run here; it needs glibc 2.28 or later, and a file system without noexec"
-    (cd "$work/share" && find . -type f -exec sh -ec 'for file; do install -D -m 644 "$file" "$0/$file"; done' "$prefix/share" {} +)
-    mv -f "$work/bin/chainfire" "$prefix/bin/"
+    (cd "$work/share" && find . -type f -exec sh -ec 'for file; do install -D -m 644 "$file" "$0/$file"; done' "$prefix/share" {} +) ||
+        fail "cannot write to $prefix/share; the binary was not installed"
+    mv -f "$work/bin/chainfire" "$prefix/bin/" || fail "cannot replace $prefix/bin/chainfire"
     printf 'installed %s as %s\n' "$version" "$prefix/bin/chainfire"
     [ "$(command -v chainfire)" = "$prefix/bin/chainfire" ] || printf 'put %s at the start of your PATH\n' "$prefix/bin"
 }

@@ -83,7 +83,7 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
     user.execute("sh", "-c", "! command -v cc && ! command -v cargo")
 
     user.execute("sh", "-c", from_manual('curl -fsSL "$RELEASE/install.sh"'))
-    for path in ("man/man1/chainfire-put.1", "bash-completion/completions/chainfire"):
+    for path in ("man/man1/chainfire-put.1", "bash-completion/completions/chainfire", "doc/chainfire/settings.md"):
         expect((home / ".local/share" / path).is_file(), f"{path} is not installed")
     user.start(["chainfire", "serve"])
     serves(user, "chainfire")
@@ -94,11 +94,18 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
     user.terminate()
     expect_refusal(user, "cannot get", f"--from={URL}/missing")
     (user.root / "usr/bin/wget").unlink()
-    user.execute("sh", "/release/install.sh", "--from", "/release", "--prefix", "other")
+    # As Windows writes checksums.
+    run("sed", "-i", r"s/  / */; s/$/\r/", served / "SHA256SUMS")
+    output = user.execute("sh", "-c", "umask 077; sh /release/install.sh --from /release --prefix other/")
+    expect(f"as {HOME}/other/bin/chainfire" in output, f"wrong path in: {output}")
     user.execute("other/bin/chainfire", "--version")
+    expect_equal(user.execute("find", "other", "!", "-perm", "-o=r"), "", "files that other users cannot read")
+    user.execute("chmod", "-w", "other/share/man/man1")
+    expect_refusal(user, "the binary was not installed", "--prefix=other")
 
     expect_refusal(user, "needs curl or wget", f"--from={URL}")
     expect_refusal(user, "cannot write to /usr/local", "--prefix=/usr/local")
+    expect_refusal(user, "did not expand the ~", "--prefix=~/x")
     expect_refusal(user, "needs a value", "--prefix")
     expect_refusal(user, "no binary for Linux", wrapper=["linux32"])
     # The archive still unpacks, so only the checksum can find this.
