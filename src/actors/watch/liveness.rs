@@ -2,24 +2,27 @@
 //!
 //! A quiet cluster looks the same as a member that is partitioned or has stopped applying entries.
 //! A read barrier distinguishes them, because it succeeds only if a quorum confirms the leader and
-//! this node has applied the committed entries. One barrier at a time serves all streams, and it
-//! writes nothing.
+//! this node has applied the committed entries. The same barriers serve all streams, and they write
+//! nothing.
 //!
 //! # Invariants
+//! - A committed entry is applied within [`PAUSE`] plus [`CONFIRM_TIMEOUT`], or a fault is reported.
 //! - A failover that takes less than [`CONFIRM_TIMEOUT`] is not a fault, unless this node caused it.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
 //! - [`StreamFault::Stopping`] is final.
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::hub::WatchHub;
 use crate::actors::raft::RaftHandle;
 use crate::failpoint::{Fault, planted};
 use crate::types::RequestError;
 
-/// The pause between two barriers.
+/// The time from the start of one barrier to the next. During a fault, it counts from the end.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The timeout of a barrier. Together with [`PAUSE`], it leaves clients 2 s out of 5 s to switch to
@@ -56,17 +59,47 @@ impl From<StreamFault> for RequestError {
 
 /// Keeps the hub's fault status up to date, for as long as it is polled.
 pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
+    let probe_if_needed = || async {
+        let is_needed = hub.needs_liveness_check() && !planted(Fault::SilentWatch);
+        if is_needed { probe(&raft).await } else { None }
+    };
+    // The hub outlives a restart of the actor, and may have a fault already.
+    let mut trouble = *hub.faults().borrow();
     loop {
-        sleep(PAUSE).await;
-        if !hub.needs_liveness_check() || planted(Fault::SilentWatch) {
-            continue;
-        }
-        let trouble = probe(&raft).await;
+        trouble = match trouble {
+            None => Some(first_fault(probe_if_needed).await),
+            Some(_) => {
+                sleep(PAUSE).await;
+                probe_if_needed().await
+            }
+        };
         if hub.report(trouble) {
             match trouble {
                 Some(trouble) => tracing::warn!(%trouble, "redirecting streams to other nodes"),
                 None => tracing::info!("streams are served again"),
             }
+        }
+    }
+}
+
+/// Starts a probe every [`PAUSE`], until one finds a fault. A probe covers only what was committed
+/// before it started, so a slow one must not delay the next. Their timeout bounds how many overlap.
+async fn first_fault<P>(probe: impl Fn() -> P) -> StreamFault
+where
+    P: Future<Output = Option<StreamFault>>,
+{
+    let mut starts = interval_at(Instant::now() + PAUSE, PAUSE);
+    starts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut probes = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(found) = probes.next() => {
+                if let Some(fault) = found {
+                    return fault;
+                }
+            }
+            _ = starts.tick() => probes.push(probe()),
         }
     }
 }
@@ -89,4 +122,32 @@ async fn probe(raft: &RaftHandle) -> Option<StreamFault> {
     let was_led = before.is_some() && before == leadership();
     let is_heard = raft.without_leader() < timeout / 2;
     Some(if was_led && is_heard { StreamFault::Behind } else { StreamFault::NoQuorum })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// Probes a node that needs `lag` to apply what is committed now.
+    async fn probe_with(lag: Duration) -> Option<StreamFault> {
+        timeout(CONFIRM_TIMEOUT, sleep(lag)).await.err().map(|_| StreamFault::Behind)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_is_reported_in_time_however_slow_the_node_was_before() {
+        for lag in (0..2_500).step_by(300).map(Duration::from_millis) {
+            for after in (0..6_000).step_by(170).map(Duration::from_millis) {
+                let stalls_at = Instant::now() + after;
+                let lag_now = || if Instant::now() < stalls_at { lag } else { 2 * CONFIRM_TIMEOUT };
+
+                first_fault(|| probe_with(lag_now())).await;
+
+                let took = stalls_at.elapsed();
+                let expected = CONFIRM_TIMEOUT..=PAUSE + CONFIRM_TIMEOUT;
+                assert!(expected.contains(&took), "{took:?} with a lag of {lag:?} for {after:?}");
+            }
+        }
+    }
 }
