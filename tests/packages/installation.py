@@ -117,7 +117,7 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
 
 
 def expect_refusal(user: Container, reason: str, *arguments: str, wrapper=()) -> None:
-    listing = ("find", ".local", "-type", "f", "-printf", "%p %i %T@\n")
+    listing = ("find", ".", "-type", "f", "!", "-path", "./other/share/*", "-printf", "%p %i %T@\n")
     before = user.execute(*listing)
     command = [*wrapper, "sh", "/release/install.sh", "--from=/release", *arguments]
     output = user.execute("sh", "-c", '! "$@" 2>&1', "sh", *command)
