@@ -6,7 +6,8 @@
 //! nothing.
 //!
 //! # Invariants
-//! - A committed entry is applied within [`PAUSE`] plus [`CONFIRM_TIMEOUT`], or a fault is reported.
+//! - A node with streams applies a committed entry within [`PAUSE`] plus [`CONFIRM_TIMEOUT`],
+//!   or a fault is reported.
 //! - A failover that takes less than [`CONFIRM_TIMEOUT`] is not a fault, unless this node caused it.
 //! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
 //! - [`StreamFault::Stopping`] is final.
