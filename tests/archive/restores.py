@@ -11,6 +11,7 @@ import re
 import shlex
 import shutil
 import signal
+import statistics
 import subprocess
 import time
 from pathlib import Path
@@ -195,22 +196,32 @@ def measure_restore(cluster, *flags):
     return memory >> 10
 
 
-def long_history(cluster):
-    """A small store with 400 MiB of compacted history fits a disk of 64 MiB, and gives every member the same bytes."""
-    client, chance, revisions = cluster.begin("a", directory="archive"), random.Random(1), []
-    for turn in range(800):
+def write_history(cluster, client, chance, turns):
+    """Overwrite 512 KiB in each turn, and return the revision after each."""
+    revisions = []
+    for turn in range(turns):
         client.call("Txn", success=[{"put": {"key": b"%d" % key, "value": chance.randbytes(64) * 1024}} for key in chance.sample(range(30), 8)])
         revisions.append(client.call("DeleteRange", key=b"%d" % chance.randrange(30))["header"]["revision"])
         if turn % 10 == 5:
             client.call("Compact", revision=revisions[-chance.randint(1, 5)])
     expect_equal(cluster.wait_archived()["snapshots"], 1, "snapshots")
+    return revisions
+
+
+def long_history(cluster):
+    """A small store with 4,000 MiB of compacted history fits a disk of 64 MiB, and gives every member the same bytes."""
+    client, chance = cluster.begin("a", directory="archive"), random.Random(1)
+    # The allocator's cache of freed memory grows during the first few hundred MiB, so a tenth must be that long.
+    revisions = write_history(cluster, client, chance, 800)
     with cluster.restored() as restored:
         for revision in revisions[-1], revisions[-5]:
             expect(pairs_of(restored, revision) == pairs_of(client, revision), f"revision {revision} differs")
+    write_history(cluster, client, chance, 9 * len(revisions))
     Path("disk").mkdir()
     run("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", "disk")
     try:
-        tenth, whole = measure_restore(cluster, f"--to-revision={revisions[80]}"), measure_restore(cluster)
+        tenth = statistics.median(measure_restore(cluster, f"--to-revision={revisions[-1]}") for _ in range(3))
+        whole = measure_restore(cluster)
         point = f"--to-revision={revisions[200]}"
         expect_equal(status(cluster, point, TMPDIR="disk")["digest"], status(cluster, point)["digest"], "the digest on another disk")
     finally:
