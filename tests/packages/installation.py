@@ -1,4 +1,4 @@
-# needs: buildah etcd pgrep readelf
+# needs: buildah etcd helm pgrep readelf
 """The checks of tests/packages/release. The arguments are the release and the root of a Debian system."""
 
 import json
@@ -60,6 +60,18 @@ def contents(release: Path, directory: Path) -> dict[str, Image]:
     return images
 
 
+def packaged_chart(release: Path) -> None:
+    """tests/helm installs the chart of the checkout, so the package must render the same objects."""
+    values = "--set=image.repository=chainfire,prometheusRule.enabled=true,serviceMonitor.enabled=true"
+    packaged, tested = (
+        run("helm", "template", "db", chart, values)
+        for chart in (only(release, "*-chart-*.tgz"), ROOT / "deploy/chart")
+    )
+    expect("kind: StatefulSet" in packaged, "the packaged chart has no StatefulSet")
+    expect_equal(packaged, tested, "the objects of the packaged chart")
+    print("ok     the packaged chart renders the same objects as its source")
+
+
 def serves(container: Container, *client: str) -> None:
     container.server.wait_logged("ready node=")
     container.execute(*client, "put", "greeting", "hello")
@@ -102,6 +114,8 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
     expect_equal(user.execute("find", "other", "!", "-perm", "-o=r"), "", "files that other users cannot read")
     user.execute("chmod", "-w", "other/share/man/man1")
     expect_refusal(user, "the binary was not installed", "--prefix=other")
+    user.execute("sh", "-c", "chmod -R u+w other && rm other/bin/chainfire && mkdir other/bin/chainfire")
+    expect_refusal(user, "cannot replace", "--prefix=other")
 
     expect_refusal(user, "needs curl or wget", f"--from={URL}")
     expect_refusal(user, "cannot write to /usr/local", "--prefix=/usr/local")
@@ -111,6 +125,10 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
     # The archive still unpacks, so only the checksum can find this.
     run("truncate", "--size=+1", served / archive.name)
     expect_refusal(user, "does not match its checksum")
+    # With a matching checksum, tar stops halfway, as it does on a full disk.
+    run("truncate", f"--size={archive.stat().st_size // 2}", served / archive.name)
+    (served / "SHA256SUMS").write_text(run("env", "--chdir", served, "sha256sum", archive.name))
+    expect_refusal(user, "cannot unpack")
     (served / "SHA256SUMS").write_text("<html>Sign in to this network</html>\n")
     expect_refusal(user, "lists no archive")
     print("ok     the install script without root; a refused installation changes nothing")
@@ -183,6 +201,7 @@ def main() -> None:
     release, debian = map(Path, sys.argv[1:])
     directory = sandbox.prepare()
     images = contents(release, directory)
+    packaged_chart(release)
     takeover(images["chainfire-etcd"], directory)
     install_script(release, debian, directory)
     debian_package(release, debian, directory)
