@@ -364,6 +364,8 @@ mod tests {
         for (error, code) in [
             (RequestError::Unavailable { reason: reason() }, Code::Unavailable),
             (RequestError::OutcomeUnknown { reason: reason() }, Code::DeadlineExceeded),
+            (OperationError::ResponseNotKept { revision: 7 }.into(), Code::DeadlineExceeded),
+            (OperationError::SessionExpired { now_ms: 7 }.into(), Code::DeadlineExceeded),
             (RequestError::Overloaded { retry_after_ms: 1 }, Code::ResourceExhausted),
             (RequestError::Refused { reason: reason() }, Code::FailedPrecondition),
             (OperationError::KeyNotFound.into(), Code::InvalidArgument),
