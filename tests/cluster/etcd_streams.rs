@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chainfire::client::Client;
 use chainfire::types::KeyRange;
 use chainfire::wait::WAIT_MAX;
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ fn start(config: &str) -> Cluster {
 
 /// Puts `keys` random values under `k/`.
 pub async fn fill(client: &Client, keys: usize, value_bytes: usize) {
-    let mut random = StdRng::seed_from_u64(29);
+    let mut random = SmallRng::seed_from_u64(29);
     for key in 0..keys {
         let mut value = vec![0; value_bytes];
         random.fill_bytes(&mut value);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chainfire::types::MemberRole;
 use chainfire::wait::{WAIT_MAX, eventually};
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::harness::{Cluster, FailpointHolds, Link, dump};
@@ -14,7 +14,7 @@ use crate::cluster::slow_links::behind_proxies;
 
 /// Overwrites one key with random values, `bytes` in total.
 async fn overwrite(cluster: &Cluster, bytes: usize) {
-    let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
+    let (client, mut random) = (cluster.client(), SmallRng::seed_from_u64(1));
     let mut value = vec![0; 256 << 10];
     for _ in 0..bytes / value.len() {
         random.fill_bytes(&mut value);

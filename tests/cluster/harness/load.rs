@@ -9,7 +9,7 @@ use chainfire::client::Client;
 use chainfire::types::KeyValue;
 use chainfire::wait::eventually;
 use futures_util::{StreamExt as _, stream};
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -46,7 +46,7 @@ pub async fn put_concurrently(client: &Client, pairs: impl Iterator<Item = (Stri
 /// Returns bytes that do not compress.
 pub fn random_bytes(seed: u64, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
-    StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);
+    SmallRng::seed_from_u64(seed).fill_bytes(&mut bytes);
     bytes
 }
 
