@@ -2,19 +2,20 @@
 
 use std::path::Path;
 
-use tokio::time::{Duration, Instant, sleep};
+use chainfire::wait::eventually;
 
 use crate::interface::{Entries, http, read_all};
 use crate::support::launch::Process;
 
 /// Scrapes until `expected` is complete: some series appear with their first periodic sample.
 pub async fn observe(node: &Process, expected: &Entries) -> Entries {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    let mut found = scrape(node).await;
-    while !expected.is_subset(&found) && Instant::now() < deadline {
-        sleep(Duration::from_millis(100)).await;
+    let mut found = Entries::new();
+    eventually("every released metric appears", async || {
         found.extend(scrape(node).await);
-    }
+        let missing: Vec<_> = expected.difference(&found).cloned().collect();
+        missing.is_empty().then_some(()).ok_or(missing)
+    })
+    .await;
     found
 }
 

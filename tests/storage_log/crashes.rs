@@ -12,6 +12,7 @@ use std::process::{Child, Command, Stdio};
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::failpoint;
 use chainfire::storage::{LogOptions, LogStore};
+use chainfire::wait::eventually;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::storage_log::support::{
@@ -309,9 +310,10 @@ async fn a_kill_during_a_purge_keeps_later_entries_and_the_purge_resumes() {
         assert_eq!(found[0].log_id.index, 150, "{point}");
         assert_eq!(state.last_purged_log_id, Some(log_id(1, 149)), "{point}");
         assert_writable(&log).await;
-        while log.stats().unwrap().disk_entries != log.stats().unwrap().entries {
-            tokio::task::yield_now().await;
-        }
+        eventually("the purged entries have left the disk", async || {
+            log.stats().unwrap().disk_entries == log.stats().unwrap().entries
+        })
+        .await;
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use super::reads::{config, start};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
-use crate::wait::WAIT_MAX;
+use crate::wait::{WAIT_MAX, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() {
@@ -15,14 +15,10 @@ async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() 
     let (raft, members) = (node.handles().raft.clone(), node.handles().members.clone());
     let term = raft.status().term;
     assert!(!members.hand_over_to(2, Instant::now() + Duration::from_millis(100)).await);
-    let is_elected = async {
-        while raft.status().term == term
-            || raft.read_barrier(Instant::now() + WAIT_MAX).await.is_err()
-        {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(WAIT_MAX, is_elected).await.expect("it serves in a new term");
+    eventually("it serves in a new term", async || {
+        raft.status().term != term && raft.read_barrier(Instant::now() + WAIT_MAX).await.is_ok()
+    })
+    .await;
     node.shutdown().await;
 }
 
@@ -46,12 +42,10 @@ async fn a_leader_without_a_quorum_sends_no_heartbeats() {
     }
     // openraft pauses its heartbeats for only one such interval at a time.
     let interval_ms = config(directory.path(), "n1").raft.quorum_loss_probe_interval_ms;
-    let silence = async {
-        while nodes[1].handles().members.unheard() < Duration::from_millis(2 * interval_ms) {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(WAIT_MAX, silence).await.expect("the follower is free to vote");
+    eventually("the follower is free to vote", async || {
+        nodes[1].handles().members.unheard() >= Duration::from_millis(2 * interval_ms)
+    })
+    .await;
     for node in nodes {
         node.shutdown().await;
     }

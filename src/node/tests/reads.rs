@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::PeerRefusal;
 use crate::types::Distrust;
-use crate::wait::WAIT_MAX;
+use crate::wait::{WAIT_MAX, eventually};
 
 pub(super) async fn start(config: NodeConfig) -> Node {
     let node = Box::pin(Node::start(config)).await.expect("the node starts");
@@ -30,12 +30,10 @@ async fn a_leader_serves_reads_while_the_only_other_voter_is_untrusted() {
     joining.auth.cluster_key = Some(directory.path().join("leader").join(CLUSTER_KEY_FILE));
     joining.join = vec![leader.client_addr().to_string()];
     let other = start(joining).await;
-    let both_vote = async {
-        while leader.handles().members.voters().await.expect("it runs").len() < 2 {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(WAIT_MAX, both_vote).await.expect("it comes to vote");
+    eventually("both members vote", async || {
+        leader.handles().members.voters().await.expect("it runs").len() >= 2
+    })
+    .await;
     let raft = &leader.handles().raft;
     let vote = other.handles().raft.peers().last_vote().expect("it trusts what it holds");
     assert_eq!(vote.map(|vote| vote.term), Some(raft.status().term));

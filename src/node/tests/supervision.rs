@@ -11,7 +11,7 @@ use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::{ForwardedWrite, PeerRefusal, VoteRequest};
 use crate::types::{Distrust, Operation, OperationResponse, PutRequest, Vote};
-use crate::wait::WAIT_MAX;
+use crate::wait::{WAIT_MAX, eventually};
 
 async fn start(directory: &std::path::Path) -> Node {
     let node = Node::start(NodeConfig::for_test(directory)).await.expect("the node starts");
@@ -31,17 +31,12 @@ async fn put(node: &Node, key: &'static str) -> u64 {
 
 /// Makes an actor panic. If it is restarting, waits until it runs.
 async fn make_panic(node: &Node, child: &'static str) {
-    let sent = async {
-        loop {
-            let (reply, was_running) = oneshot::channel();
-            assert!(node.supervisor.send_message(SupervisorMessage::Panic(child, reply)).is_ok());
-            if was_running.await.expect("it answers") {
-                return;
-            }
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(WAIT_MAX, sent).await.expect("the actor runs again");
+    eventually("the actor runs again", async || {
+        let (reply, was_running) = oneshot::channel();
+        assert!(node.supervisor.send_message(SupervisorMessage::Panic(child, reply)).is_ok());
+        was_running.await.expect("it answers")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,12 +66,7 @@ async fn every_actor_that_panics_is_restarted_and_the_node_keeps_serving() {
 /// Waits until a line appears in the metrics, because the supervisor learns of a failure
 /// asynchronously.
 async fn counted(node: &Node, line: &str) {
-    let seen = async {
-        while !node.metrics().render().lines().any(|found| found == line) {
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(WAIT_MAX, seen).await.unwrap_or_else(|_| panic!("{line} is never counted"));
+    eventually(line, async || node.metrics().render().lines().any(|found| found == line)).await;
 }
 
 async fn make_panic_repeatedly(node: &Node, child: &'static str) -> Infallible {

@@ -280,12 +280,13 @@ mod tests {
         let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
             .unwrap();
         let record_until = |is_refused: bool| {
-            let started = crate::clock::monotonic();
-            while log.check().is_err() != is_refused {
-                assert!(started.elapsed().as_secs() < 60, "gave up: is_refused = {is_refused}");
-                log.record(record("x"));
-                std::thread::yield_now();
-            }
+            crate::wait::wait_for(&format!("is_refused = {is_refused}"), || {
+                let is_reached = log.check().is_err() == is_refused;
+                if !is_reached {
+                    log.record(record("x"));
+                }
+                is_reached
+            });
         };
         std::fs::remove_file(&path).unwrap();
         std::fs::create_dir(&path).unwrap();

@@ -131,9 +131,7 @@ mod tests {
         thread::scope(|scope| {
             let half = entries.begin();
             let waits = scope.spawn(|| entries.between(|| 2));
-            while !entries.lock().is_wanted {
-                thread::yield_now();
-            }
+            crate::wait::wait_for("the flusher waits", || entries.lock().is_wanted);
             drop(half);
             assert_eq!(waits.join().expect("it does not panic"), None);
         });
