@@ -130,10 +130,11 @@ async fn each_endpoint_reports_its_status() {
 async fn connecting_to_unresponsive_nodes_times_out() {
     // These listeners accept connections but never respond to the handshake.
     let silent: Vec<_> =
-        (0..4).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        (0..40).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let endpoints = silent.iter().map(|listener| listener.local_addr().unwrap().to_string());
-    let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(200));
+    let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(500));
     let started = clock::monotonic();
     builder.connect().await.unwrap_err();
-    assert!(started.elapsed() < Duration::from_secs(2), "one timeout covers all endpoints");
+    // A timeout for each endpoint would add up to 20 s.
+    assert!(started.elapsed() < Duration::from_secs(19), "one timeout covers all endpoints");
 }
