@@ -363,6 +363,19 @@ mod tests {
     }
 
     #[test]
+    fn at_the_deadline_a_refused_request_fails_with_the_nodes_reason() {
+        for is_write in [false, true] {
+            let mut attempts = Attempts::new(is_write, 1);
+            assert!(matches!(attempts.next(unavailable(), LONG, 0.0), Next::Retry { .. }));
+            let failure = Failure::Unavailable { reason: "no leader".into() };
+            assert_eq!(
+                attempts.next(unavailable(), ATTEMPT_MIN, 0.0),
+                Next::GiveUp(failure.into())
+            );
+        }
+    }
+
+    #[test]
     fn retry_decisions_match_the_table() {
         use Decision::{Applied, Failed, Renew, Retry, Unknown};
         use OperationError::{KeyNotFound, RequestIdReused, ResponseNotKept};

@@ -69,8 +69,10 @@ async fn a_write_that_is_rejected_until_its_deadline_fails_definitely() {
     node.fail_always(Some(no_leader()));
     let error = client.put("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::Failed(Failure::Unavailable { .. })), "{error:?}");
-    node.fail_always(Some(overloaded(1)));
-    assert_eq!(client.put("k", "v").await, Err(Failure::Overloaded.into()));
+    // The last refusal asks for a delay beyond the deadline.
+    node.fail([overloaded(1), overloaded(1), overloaded(1), overloaded(60_000)]);
+    let refused = client.put("k", "v").timeout(Duration::from_secs(30)).await;
+    assert_eq!(refused, Err(Failure::Overloaded.into()));
     assert!(cluster.received().len() > 4, "the write was retried");
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, FailpointHolds, Node, sleep_for};
+use crate::cluster::harness::{Cluster, FailpointHolds, Node, random_bytes, sleep_for};
 use crate::cluster::join::metric;
 
 const LOG_DAMAGE: &str = "chainfire_damage_found_total{kind=\"log\"}";
@@ -61,49 +61,52 @@ async fn wait_acknowledged(cluster: &Cluster, index: usize, revision: u64) {
     .await;
 }
 
-/// Writes a key, kills the node at `index`, corrupts the write in its log, and restarts it. Repeats
-/// until the node reports lost entries, because the write may already be in its state. The nodes in
-/// `with` are killed at the same time. Returns the key.
-async fn lose_the_last_write(cluster: &mut Cluster, index: usize, with: &[usize]) -> String {
-    for round in 0.. {
-        assert!(round < 20, "the write is always in the state already");
-        let (key, value) = (format!("key-{round}"), format!("written last in round {round}"));
-        let put = cluster.client().put(key.clone(), value.clone()).await.expect("acknowledged");
-        wait_acknowledged(cluster, index, put.revision).await;
-        let mut killed = vec![index];
-        killed.extend_from_slice(with);
-        for index in &killed {
-            cluster.nodes[*index].kill();
-        }
-        let damaged = flip_in_log(&cluster.nodes[index].data_dir, &value);
-        cluster.nodes[index].start();
-        let lost = eventually("the node has opened its log", async || {
-            let node = &cluster.nodes[index];
-            let has_opened = reports_lost_entries(node) || cluster.status_of(index).await.is_some();
-            has_opened.then(|| reports_lost_entries(node))
-        });
-        if lost.await {
-            assert!(damaged, "nothing else is damaged");
-            return key;
-        }
-        for index in with {
-            cluster.nodes[*index].start();
-            cluster.nodes[*index].wait_ready();
-        }
-        cluster.nodes[index].wait_ready();
+/// Starts a cluster whose nodes share one set of holds.
+fn start_with_holds(nodes: usize) -> (Cluster, FailpointHolds) {
+    let mut cluster = Cluster::new(nodes);
+    let holds = FailpointHolds::new(cluster.directory());
+    for node in &mut cluster.nodes {
+        holds.attach(node);
     }
-    unreachable!("the rounds end above")
+    cluster.start_all();
+    (cluster, holds)
+}
+
+/// Writes a key, kills the node at `index`, corrupts the write in its log, and restarts it. The nodes
+/// in `with` are killed at the same time. Returns the key once the node has reported the loss.
+async fn lose_the_last_write(
+    cluster: &mut Cluster,
+    holds: &FailpointHolds,
+    index: usize,
+    with: &[usize],
+) -> String {
+    // The log must have the only copy: a write in the state is not lost.
+    holds.hold("state.before_commit");
+    let (key, value) = ("key".to_owned(), "only in the journal");
+    let put = cluster.client().put(key.clone(), value).await.expect("acknowledged");
+    wait_acknowledged(cluster, index, put.revision).await;
+    for killed in [index].iter().chain(with) {
+        cluster.nodes[*killed].kill();
+    }
+    holds.release("state.before_commit");
+    let node = &mut cluster.nodes[index];
+    assert!(flip_in_log(&node.data_dir, value));
+    node.start();
+    eventually("the node reports the loss", async || reports_lost_entries(node)).await;
+    key
 }
 
 /// One of three nodes is down, and the other two acknowledge a write. Then the leader dies and a
 /// bit of the write flips on the follower.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_lost() {
-    let mut cluster = Cluster::start(3);
+    let (mut cluster, holds) = start_with_holds(3);
     let leader = cluster.leader().await;
     let (follower, down) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes[follower].wait_accepted().await;
     cluster.nodes[down].kill();
-    let key = lose_the_last_write(&mut cluster, follower, &[leader]).await;
+    let key = lose_the_last_write(&mut cluster, &holds, follower, &[leader]).await;
     cluster.nodes[down].start();
     // This is longer than any election takes.
     sleep_for(std::time::Duration::from_secs(4)).await;
@@ -145,16 +148,8 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[follower].wait_accepted().await;
-    // The log must have the only copy: a write in the state is not lost.
-    holds[follower].hold("state.before_commit");
-    let (key, value) = ("key".to_owned(), "only in the journal");
-    let put = cluster.client().put(key.clone(), value).await.expect("acknowledged");
-    wait_acknowledged(&cluster, follower, put.revision).await;
-    cluster.nodes[follower].kill();
-    holds[follower].release("state.before_commit");
-    assert!(flip_in_log(&cluster.nodes[follower].data_dir, value));
-    cluster.nodes[follower].restart();
-    assert!(reports_lost_entries(&cluster.nodes[follower]));
+    let key = lose_the_last_write(&mut cluster, &holds[follower], follower, &[]).await;
+    cluster.nodes[follower].wait_ready();
     assert_eq!(metric(&cluster.nodes[follower], LOG_DAMAGE), 1.0);
     cluster.nodes[follower].wait_logged("kept a log segment that may hold lost entries").await;
     cluster.wait_converged().await;
@@ -171,9 +166,10 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
 
 /// No other member has the lost write, so the node reports the loss with advice and exits.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
-    let mut cluster = Cluster::start(1);
-    lose_the_last_write(&mut cluster, 0, &[]).await;
+    let (mut cluster, holds) = start_with_holds(1);
+    lose_the_last_write(&mut cluster, &holds, 0, &[]).await;
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
     let log = cluster.nodes[0].log();
     assert!(log.contains("lost acknowledged entries and no other member has them"), "{log}");
@@ -191,7 +187,7 @@ async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
     holds.attach(&mut cluster.nodes[0]);
     holds.hold("state.before_commit");
     cluster.start_all();
-    let value: Vec<u8> = rand::random_iter().take(bytes).collect();
+    let value = random_bytes(1, bytes);
     cluster.client().put("key", value.clone()).await.expect("acknowledged");
     cluster.nodes[0].kill();
     holds.release("state.before_commit");

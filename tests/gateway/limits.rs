@@ -1,8 +1,8 @@
 //! Limits on the bytes, time and connections that one client may use.
 
-use std::time::Duration;
+use std::io::ErrorKind;
 
-use chainfire::wait::soon;
+use chainfire::wait::{eventually, soon};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -99,33 +99,23 @@ async fn a_stalled_upload_and_an_unread_response_time_out() {
     for _ in 0..8 {
         stream.write_all(&request.to_bytes()).await.expect("sent");
     }
-    let timed_out = async {
-        let counted = "{listener=\"http\",reason=\"timeout\"} 1";
-        while !server.node.metrics().render().contains(counted) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    soon(timed_out).await;
+    let counted = "{listener=\"http\",reason=\"timeout\"} 1";
+    eventually("the timeout is counted", async || server.node.metrics().render().contains(counted))
+        .await;
     drop(stream);
     server.node.shutdown().await;
 }
 
-/// Starts uploads of `left` bytes in total and finishes none. They leave only enough memory for
-/// small responses.
-async fn unfinished_bodies(server: &Server, mut left: usize) -> Vec<TcpStream> {
-    let mut unfinished = Vec::new();
-    while left > 0 {
-        let body = vec![b'v'; left.min(BODY_BYTES_MAX)];
-        left -= body.len();
-        // With a declared hash, the node can authenticate the request before the body arrives.
-        let hash = chainfire::auth::hex::encode(&Sha256::digest(&body));
-        let draft = server.draft("PUT", "/v1/keys/k", body).header("x-amz-content-sha256", &hash);
-        let bytes = server.sign(draft).to_bytes();
-        let mut stream = TcpStream::connect(&server.host).await.expect("the node is listening");
-        stream.write_all(&bytes[..bytes.len() - 1]).await.expect("sent");
-        unfinished.push(stream);
-    }
-    unfinished
+/// Uploads a body of `length` bytes except for its last byte, so that the node keeps it in memory.
+async fn unfinished_upload(server: &Server, length: usize) -> TcpStream {
+    let body = vec![b'v'; length];
+    // With a declared hash, the node can authenticate the request before the body arrives.
+    let hash = chainfire::auth::hex::encode(&Sha256::digest(&body));
+    let draft = server.draft("PUT", "/v1/keys/k", body).header("x-amz-content-sha256", &hash);
+    let bytes = server.sign(draft).to_bytes();
+    let mut stream = TcpStream::connect(&server.host).await.expect("the node is listening");
+    stream.write_all(&bytes[..bytes.len() - 1]).await.expect("sent");
+    stream
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,20 +131,24 @@ async fn a_lease_list_that_exceeds_the_free_memory_is_rejected() {
     }
     let list = async || server.post("/v1/lease/leases", "{}").await;
     list().await.expect_ok();
-    // A list request can take the memory of a body that is still arriving, and that upload is then
-    // rejected. Each attempt therefore gives the uploads more time.
-    let refused = async {
-        for pause_ms in (0..).step_by(500) {
-            let unfinished = unfinished_bodies(&server, bytes_max - 1_000).await;
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-            let listed = list().await;
-            if listed.status != 200 {
-                return (listed.refusal(), unfinished);
+    // Leave only enough memory for small responses.
+    let (total, mut unfinished) = (bytes_max - 1_000, Vec::new());
+    for sent in (0..total).step_by(BODY_BYTES_MAX) {
+        let length = BODY_BYTES_MAX.min(total - sent);
+        unfinished.push((length, unfinished_upload(&server, length).await));
+    }
+    let refused = eventually("the uploads fill the memory", async || {
+        // A list can take the memory of a body that is still arriving. Replace such a rejected upload.
+        for (length, stream) in &mut unfinished {
+            if !stream.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+            {
+                *stream = unfinished_upload(&server, *length).await;
             }
         }
-        unreachable!("the loop runs until the list is rejected")
-    };
-    let (refused, unfinished) = soon(refused).await;
+        let listed = list().await;
+        (listed.status != 200).then(|| listed.refusal())
+    })
+    .await;
     assert_eq!(refused, (503, "Overloaded".to_owned()));
     server.post("/v1/lease/timetolive", r#"{"ID": "1"}"#).await.expect_ok();
     drop(unfinished);
