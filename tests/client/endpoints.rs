@@ -132,9 +132,9 @@ async fn connecting_to_unresponsive_nodes_times_out() {
     let silent: Vec<_> =
         (0..40).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let endpoints = silent.iter().map(|listener| listener.local_addr().unwrap().to_string());
-    let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(500));
+    let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(200));
     let started = clock::monotonic();
     builder.connect().await.unwrap_err();
-    // A timeout for each endpoint would add up to 20 s.
-    assert!(started.elapsed() < Duration::from_secs(19), "one timeout covers all endpoints");
+    // A timeout for each endpoint would add up to 8 s.
+    assert!(started.elapsed() < Duration::from_secs(2), "one timeout covers all endpoints");
 }
