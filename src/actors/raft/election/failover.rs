@@ -94,14 +94,13 @@ impl Election {
         let mut drawn = timings.draw(entropy::draw());
         let mut tries = 0;
         let mut voted = (*server.borrow_watched().vote.leader_id(), monotonic());
-        let (mut led, mut saving) = (false, self.engine.log().saving_vote());
+        let (mut led_term, mut saving) = (None, self.engine.log().saving_vote());
         loop {
             let seen = server.update().clone();
-            let leads = seen.state == ServerState::Leader;
-            if std::mem::replace(&mut led, leads) && !leads {
-                // Restart the timer, so that a leader that has just stepped down does not campaign
-                // against its successor.
-                self.silence.lock().begin(monotonic());
+            if seen.state == ServerState::Leader {
+                led_term = Some(seen.vote.leader_id().term);
+            } else if let Some(term) = led_term.take() {
+                self.record_step_down(term);
             }
             if *seen.vote.leader_id() != voted.0 {
                 voted = (*seen.vote.leader_id(), monotonic());
@@ -145,6 +144,13 @@ impl Election {
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
+    }
+
+    /// Records that this node no longer leads `term`.
+    fn record_step_down(&self, term: u64) {
+        let committed = self.engine.metrics().local_committed.as_ref().map(log_id_from_openraft);
+        let has_committed = committed.is_some_and(|entry| entry.term >= term);
+        self.silence.lock().step_down(self.engine.node().node_id, has_committed, monotonic());
     }
 
     /// Enables openraft's own elections only while this node is trusted and its disk is fast enough

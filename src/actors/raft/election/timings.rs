@@ -68,7 +68,7 @@ pub(super) struct Silence {
     /// The moving average of the pause between the leader's messages, and its deviation.
     pause: Duration,
     deviation: Duration,
-    /// The leader whose process is known to be dead.
+    /// The leader whose process is known to be dead, or this node if its own term has failed.
     gone: Option<NodeId>,
 }
 
@@ -98,11 +98,15 @@ impl Silence {
         self.gone = None;
     }
 
-    /// Restarts the timer, because this node was the leader until `now`.
-    pub(super) fn begin(&mut self, now: Instant) {
+    /// Restarts the timer, so that this node does not campaign against its successor.
+    ///
+    /// A leader that has committed nothing in its term was deposed by a late candidate of the same
+    /// failover. That candidate lacks the leader's first entry and may be unable to win, so the
+    /// failover continues.
+    pub(super) fn step_down(&mut self, me: NodeId, has_committed: bool, now: Instant) {
         self.heard_at = now;
         self.was_heard = false;
-        self.gone = None;
+        self.gone = (!has_committed).then_some(me);
     }
 
     /// Records that the process of this leader is dead.
@@ -110,7 +114,7 @@ impl Silence {
         self.gone = Some(leader);
     }
 
-    /// Returns whether the last leader's process is dead and no leader has been heard since.
+    /// Returns whether the last leader is gone and no leader has been heard since.
     pub(super) fn is_leaderless(&self) -> bool {
         self.gone.is_some()
     }
@@ -164,6 +168,7 @@ impl Silence {
 mod tests {
     use super::*;
 
+    const ME: NodeId = 1;
     const LEADER: NodeId = 7;
 
     fn ms(milliseconds: u64) -> Duration {
@@ -230,8 +235,21 @@ mod tests {
         assert!(!silence.is_leader_live(LEADER, now));
         silence.heard(now);
         assert!(silence.is_leader_live(LEADER, now));
-        silence.begin(now);
+        silence.step_down(ME, true, now);
         assert!(!silence.is_leader_live(LEADER, now));
+    }
+
+    #[test]
+    fn a_failover_continues_if_its_winner_is_deposed_before_it_commits() {
+        for has_committed in [false, true] {
+            let (mut silence, now) = after(&[ms(100)]);
+            silence.leader_gone(LEADER);
+            silence.step_down(ME, has_committed, now);
+            assert_eq!(silence.is_leaderless(), !has_committed);
+            assert_eq!(silence.election_deadline(LEADER + 1, ms(600)), Some(now + ms(600)));
+            silence.heard(now);
+            assert!(!silence.is_leaderless(), "a successor ends the failover");
+        }
     }
 
     #[test]
