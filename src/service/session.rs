@@ -46,6 +46,10 @@ use crate::types::{
 /// be set.
 const CLOCK_POLL: Duration = Duration::from_secs(10);
 
+/// How long a connection stays open if its access key had already expired. Its requests are denied
+/// with the reason. Closing it at once would leave the client with an unknown outcome instead.
+const EXPIRED_KEY_LINGER: Duration = Duration::from_secs(10);
+
 /// One caller: a connection or a signed request. Creating one is cheap.
 pub struct Session {
     pub(super) backend: Arc<Backend>,
@@ -119,10 +123,13 @@ impl Session {
         Self { backend, identity, long_reads, reads_stale, rules, client, import_pieces }
     }
 
-    /// Returns when the caller's key or user is no longer active.
+    /// Returns when the caller's connection must close, because its key or user is no longer active.
     pub fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut views = self.backend.auth.watch();
         let (identity, key_expired) = (Arc::clone(&self.identity), self.key_expired());
+        let view = self.backend.auth.view();
+        let limits = self.access_key_id().and_then(|id| view.limits_of(id));
+        let has_expired = limits.is_some_and(|limits| limits.is_over(clock::wall().as_secs()));
         async move {
             let Some(access_key_id) = identity.access_key_id() else {
                 return std::future::pending().await;
@@ -132,7 +139,8 @@ impl Session {
             tokio::select! {
                 // An error means that the node is stopping, which closes the connection as well.
                 _ = views.wait_for(is_revoked) => {}
-                () = key_expired => {}
+                () = key_expired, if !has_expired => {}
+                () = sleep(EXPIRED_KEY_LINGER), if has_expired => {}
             }
         }
     }

@@ -17,7 +17,9 @@ use chainfire::types::{
 use chainfire::wait::{WAIT_MAX, eventually};
 use futures_util::future::join_all;
 
-use crate::cluster::harness::{Cluster, Load, chainfire, root_credentials, root_credentials_file};
+use crate::cluster::harness::{
+    Cluster, Link, Load, Proxy, chainfire, root_credentials, root_credentials_file,
+};
 
 fn client_as(cluster: &Cluster, credentials: &Credentials, timeout: Duration) -> Client {
     let client = Client::builder()
@@ -354,6 +356,31 @@ async fn an_access_key_expires_and_works_only_from_its_networks() {
     let here =
         KeyLimits { ends_seconds: u64::MAX, networks: from("127.0.0.0/8"), ..KeyLimits::default() };
     assert_eq!(limited(here).await, Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_distant_client_with_an_expired_key_gets_the_reason_before_its_connection_closes() {
+    let cluster = Cluster::single_node();
+    let limits = KeyLimits { ends_seconds: 1, ..KeyLimits::default() };
+    let key = root(&cluster).access().create_key(ROOT).limits(limits).await.expect("created");
+    let credentials = Credentials {
+        access_key_id: key.access_key_id,
+        secret_access_key: SecretKey::new(key.secret_access_key),
+        cluster_name: key.cluster_name,
+    };
+    let proxy = Proxy::in_front_of(cluster.nodes[0].client).await;
+    proxy.set(Link::Delayed(Duration::from_millis(50)));
+    let client = Client::builder().endpoints([proxy.address.to_string()]).credentials(&credentials);
+    let client = client.timeout(WAIT_MAX).attempt_timeout(WAIT_MAX).build().expect("valid");
+    let errors = [
+        client.put("k", "v").await.err(),
+        client.get("k").await.err(),
+        client.access().who_am_i().await.err(),
+    ];
+    for error in errors.map(|error| error.expect("the request is denied")) {
+        assert!(!error.is_unknown() && error.to_string().contains("has expired"), "{error}");
+    }
+    cluster.nodes[0].wait_logged("its key is no longer accepted").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
