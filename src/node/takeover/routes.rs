@@ -26,6 +26,9 @@ use crate::node::tls::Certificates;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::tls_policy::TlsPolicy;
 
+const AUTH_ENABLED: &str =
+    "authentication is enabled, so this member's certificate must not stand in for theirs";
+
 /// The clients of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Clients {
@@ -95,6 +98,18 @@ impl fmt::Display for Clients {
 }
 
 impl Routes {
+    /// Authentication may have been enabled between two probes. What one has found applies to all.
+    fn new(mut found: BTreeMap<Clients, Result<Route, String>>, upstreams: Vec<Upstream>) -> Self {
+        if found.values().any(|route| route.as_ref().is_err_and(|reason| reason == AUTH_ENABLED)) {
+            for route in found.values_mut() {
+                if route.as_ref().is_ok_and(Route::lends_certificate) {
+                    *route = Err(AUTH_ENABLED.to_owned());
+                }
+            }
+        }
+        Self { found, upstreams }
+    }
+
     pub(super) fn are_complete(&self) -> bool {
         !self.found.is_empty() && self.found.values().all(Result::is_ok)
     }
@@ -166,7 +181,7 @@ impl Router {
             routes.extend(upstreams.iter().flat_map(|it| self.candidates(clients, it)));
             found.insert(clients, self.first_working(clients, routes).await);
         }
-        Routes { found, upstreams }
+        Routes::new(found, upstreams)
     }
 
     fn candidates(&self, clients: Clients, upstream: &Upstream) -> Vec<Route> {
@@ -227,9 +242,7 @@ impl Router {
         if route.lends_certificate()
             && !queries::is_open(route.dial(address, *has_tls, true).await?).await?
         {
-            return Err("authentication is enabled, so this member's certificate must not stand \
-                        in for theirs"
-                .to_owned());
+            return Err(AUTH_ENABLED.to_owned());
         }
         Ok(route)
     }
@@ -277,4 +290,31 @@ fn client_address(url: &str, peer_addr: &str) -> Option<String> {
         return Some(address);
     }
     Some(format!("{}:{}", peer_addr.rsplit_once(':')?.0, address.rsplit_once(':')?.1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn route(is_direct: bool) -> Route {
+        let files = EtcdPeerFiles { ca: None, identity: None, policy: TlsPolicy::default() };
+        let tls = TlsClient::for_etcd_peers(files, None).expect("no file is read");
+        Route {
+            address: "b:2379".to_owned(),
+            upstream: Upstream { address: "b:2379".to_owned(), has_tls: true },
+            dialer: Some(Dialer { tls, verifies: true, has_certificate: true }),
+            is_direct,
+            server: None,
+        }
+    }
+
+    #[test]
+    fn no_route_lends_the_certificate_once_any_probe_has_found_authentication() {
+        for (reason, may_lend) in [(AUTH_ENABLED, false), ("etcd does not respond", true)] {
+            let clients = [1, 2, 3].map(|port| Clients { http_port: Some(port), has_tls: true });
+            let probed = [Ok(route(false)), Ok(route(true)), Err(reason.to_owned())];
+            let routes = Routes::new(clients.into_iter().zip(probed).collect(), Vec::new());
+            assert_eq!(clients.map(|it| routes.found[&it].is_ok()), [may_lend, true, false]);
+        }
+    }
 }
