@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Code, Streaming};
 
-use crate::cluster::harness::{Cluster, free_address, random_bytes};
+use crate::cluster::harness::{Cluster, STABLE_LEADER, free_address, random_bytes};
 use crate::cluster::join::metric;
 use crate::cluster::stream_faults::grpc::{Etcd, next};
 
@@ -42,7 +42,7 @@ fn get(key: &'static str) -> RangeRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delivered_responses_do_not_use_up_a_users_budget() {
-    let (cluster, clients) = start(3, "").await;
+    let (cluster, clients) = start(3, STABLE_LEADER).await;
     for (key, bytes) in [("large", 500_000), ("small", 6_000)] {
         put(&clients[0], key, bytes).await.expect("put");
         // This imitates a failed compare-and-swap in Kubernetes: a write that returns the current

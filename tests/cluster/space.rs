@@ -14,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::harness::{
-    Cluster, FailpointHolds, Node, chainfire, put_concurrently, root_credentials,
+    Cluster, FailpointHolds, Node, STABLE_LEADER, chainfire, put_concurrently, root_credentials,
 };
 use crate::cluster::join::{metric, put_all};
 
@@ -22,7 +22,7 @@ const MIB: u64 = 1 << 20;
 
 fn start(config: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.set_config(config));
+    cluster.nodes.iter_mut().for_each(|node| node.set_config(&format!("{config}{STABLE_LEADER}")));
     cluster.start_all();
     cluster
 }

@@ -375,7 +375,7 @@ async fn a_disk_without_space_for_a_segment_fails_only_the_write_that_needs_it()
 async fn repeated_power_cuts_may_persist_any_sectors_of_a_record_or_of_a_recovery() {
     let (mut random, mut image) = (StdRng::seed_from_u64(512), Image(BTreeMap::new()));
     let (mut kept, mut next, mut reused) = (Vec::new(), 0, 0);
-    for round in 0..80 {
+    for round in 0..400 {
         let directory = image.restore();
         let reopen = || match round {
             ..30 => open_as_is(directory.path(), TINY).0,
@@ -383,6 +383,10 @@ async fn repeated_power_cuts_may_persist_any_sectors_of_a_record_or_of_a_recover
         };
         let mut log = reopen();
         assert!((read(&log, 0..999).await.unwrap(), log.lost()) == (kept.clone(), None), "{round}");
+        // A background thread recycles the segments, so the seed does not decide how many are reused.
+        if round >= 80 && reused > 5 {
+            break;
+        }
         if round == 0 || random.random_bool(0.5) {
             append(&log, vec![zeros(next, random.random_range(16 * BLOCK..24 * BLOCK))])
                 .await
