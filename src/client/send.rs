@@ -24,6 +24,7 @@ use crate::entropy;
 use crate::rpc::api::WriteRequest;
 use crate::rpc::transport::call_context;
 use crate::types::command_format::COMMAND_FORMAT_5;
+use crate::types::conditions::Conditions;
 use crate::types::space::SpaceLimit;
 use crate::types::{Operation, OperationResponse, RequestError, RequestId};
 
@@ -306,13 +307,22 @@ impl Inner {
 
     /// Returns the space limits that an endpoint knows, or none if it does not report them.
     pub(super) async fn space_limits(&self, endpoint: usize, timeout: Duration) -> Vec<SpaceLimit> {
+        self.conditions_of(endpoint, timeout).await.map(|it| it.space_limits).unwrap_or_default()
+    }
+
+    /// Returns an endpoint's conditions, or `None` if it does not respond or is older than 0.5.
+    pub(super) async fn conditions_of(
+        &self,
+        endpoint: usize,
+        timeout: Duration,
+    ) -> Option<Conditions> {
         // An old release would close the connection at a call that it does not know.
         let status = |store: Store, context| async move { store.status(context).await };
         let status = self.send_to(endpoint, timeout, status).await;
         if !status.is_ok_and(|status| status.reads_format >= COMMAND_FORMAT_5) {
-            return Vec::new();
+            return None;
         }
         let send = |store: Store, context| async move { store.conditions(context).await };
-        self.send_to(endpoint, timeout, send).await.map(|it| it.space_limits).unwrap_or_default()
+        self.send_to(endpoint, timeout, send).await.ok()
     }
 }

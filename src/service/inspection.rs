@@ -104,6 +104,7 @@ impl Session {
             space_limits: self.backend.raft.space_limits(),
             directories: self.backend.directories.clone(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),
+            is_unoptimized: cfg!(debug_assertions),
         })
     }
 

@@ -28,6 +28,9 @@ pub struct Conditions {
     /// What this member has found wrong with the archive in the last hour, even if it is mended.
     #[serde(deserialize_with = "empty_if_absent")]
     pub archive_incidents: Vec<String>,
+    /// Whether this member runs a development build.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub is_unoptimized: bool,
 }
 
 /// The absolute paths of a member's `--data-dir` and `--wal-dir`.

@@ -66,8 +66,11 @@ async fn an_unoptimized_build_warns_once_in_the_node_and_once_in_bench() {
         chainfire(&["--endpoints", &endpoint, "bench", "put", "--total", "10", "-o", "json"]);
     assert!(bench.status.success(), "{bench:?}");
     serde_json::from_slice::<serde_json::Value>(&bench.stdout).expect("the report alone");
-    for log in [cluster.nodes[0].log(), String::from_utf8_lossy(&bench.stderr).into_owned()] {
-        let warnings = log.matches("this build is not optimized").count();
-        assert_eq!(warnings, usize::from(cfg!(debug_assertions)), "{log}");
+    let bench_warning = format!("is not optimized (this command, the node at {endpoint})");
+    for (log, warning) in [
+        (cluster.nodes[0].log(), "this build is not optimized"),
+        (String::from_utf8_lossy(&bench.stderr).into_owned(), &bench_warning),
+    ] {
+        assert_eq!(log.matches(warning).count(), usize::from(cfg!(debug_assertions)), "{log}");
     }
 }

@@ -24,11 +24,9 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let plan = Plan::from_arguments(arguments).map_err(CommandError::Usage)?;
     let driver = Native::connect(global, &plan).await?;
-    if cfg!(debug_assertions) {
-        terminal.warn(
-            "this build is not optimized, so the results will be far too low; build the nodes and \
-             this command with 'cargo build --release'",
-        );
+    let endpoints = driver.unoptimized_endpoints().await;
+    if let Some(warning) = build_warning(cfg!(debug_assertions), &endpoints) {
+        terminal.warn(&warning);
     }
     let tally = measure(driver, &plan).await?;
     if global.json() {
@@ -42,5 +40,31 @@ pub(super) async fn run(
             Err(CommandError::NothingMeasured { reason: reason.to_owned() })
         }
         _ => Ok(()),
+    }
+}
+
+/// Returns a warning that names each development build among this command and the nodes.
+fn build_warning(is_command_unoptimized: bool, unoptimized_endpoints: &[String]) -> Option<String> {
+    let command = is_command_unoptimized.then(|| "this command".to_owned());
+    let nodes = unoptimized_endpoints.iter().map(|endpoint| format!("the node at {endpoint}"));
+    let builds: Vec<String> = command.into_iter().chain(nodes).collect();
+    (!builds.is_empty()).then(|| {
+        format!(
+            "the results will be far too low, because a build is not optimized ({}); use 'cargo \
+             build --release'",
+            builds.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_optimized_command_warns_only_about_unoptimized_nodes() {
+        assert_eq!(build_warning(false, &[]), None);
+        let warning = build_warning(false, &["a:4601".to_owned()]).expect("a warning");
+        assert!(warning.contains("not optimized (the node at a:4601)"), "{warning}");
     }
 }

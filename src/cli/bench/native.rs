@@ -52,6 +52,11 @@ impl Native {
         }
         Ok(Self { client, watch_clients })
     }
+
+    /// Returns the endpoints that report a development build.
+    pub(super) async fn unoptimized_endpoints(&self) -> Vec<String> {
+        self.client.cluster().unoptimized_endpoints().await
+    }
 }
 
 impl Driver for Native {

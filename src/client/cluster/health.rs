@@ -36,6 +36,17 @@ impl Cluster {
         inner.space_limits(endpoint, inner.timeout).await
     }
 
+    /// Returns the endpoints that report a development build.
+    #[doc(hidden)]
+    pub async fn unoptimized_endpoints(&self) -> Vec<String> {
+        let inner = &self.client.inner;
+        let queries = (0..inner.pool.len()).map(|endpoint| async move {
+            let conditions = inner.conditions_of(endpoint, inner.timeout).await?;
+            conditions.is_unoptimized.then(|| inner.pool.address(endpoint).to_owned())
+        });
+        join_all(queries).await.into_iter().flatten().collect()
+    }
+
     /// Returns the store's point in history at a given time, if the first endpoint still has a
     /// record of it.
     #[doc(hidden)]
