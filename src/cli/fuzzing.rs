@@ -7,7 +7,8 @@ pub use crate::etcd::database::read::fuzzing::{etcd_bbolt, etcd_snapshot, etcd_w
 /// Parses a line of `txn` as a comparison and as a request.
 pub fn txn_line(text: &str) {
     // The parsers must not panic, and an error must be one line.
-    for refused in [syntax::compare(text).err(), syntax::request(text).err()].into_iter().flatten()
+    for refused in
+        [syntax::compare(text).err(), syntax::request_parser()(text).err()].into_iter().flatten()
     {
         assert!(!refused.trim_end().contains('\n'), "{refused:?}");
     }

@@ -54,8 +54,8 @@ pub(super) async fn run(
         Lines { input, left_bytes: INPUT_BYTES_MAX, line: 0, interactive: arguments.interactive };
     let request = TxnRequest {
         compares: lines.list(COMPARES, syntax::compare)?,
-        success: lines.list(SUCCESS, syntax::request)?,
-        failure: lines.list(FAILURE, syntax::request)?,
+        success: lines.list(SUCCESS, syntax::request_parser())?,
+        failure: lines.list(FAILURE, syntax::request_parser())?,
     };
     lines.expect_end()?;
     let client = global.one_shot_client()?.connect().await?;
@@ -83,7 +83,7 @@ impl<R: BufRead> Lines<R> {
     fn list<T>(
         &mut self,
         prompt: &str,
-        read: impl Fn(&str) -> Result<T, String>,
+        mut read: impl FnMut(&str) -> Result<T, String>,
     ) -> Result<Vec<T>, CommandError> {
         if self.interactive {
             writeln!(stderr().lock(), "{prompt}")?;
@@ -193,8 +193,8 @@ mod tests {
         };
         Ok(TxnRequest {
             compares: lines.list(COMPARES, syntax::compare)?,
-            success: lines.list(SUCCESS, syntax::request)?,
-            failure: lines.list(FAILURE, syntax::request)?,
+            success: lines.list(SUCCESS, syntax::request_parser())?,
+            failure: lines.list(FAILURE, syntax::request_parser())?,
         })
     }
 

@@ -10,7 +10,7 @@
 use std::ffi::OsString;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches, Parser};
 
 use crate::cli::bytes::{from_argument, to_argument};
 use crate::cli::delete::DeleteArguments;
@@ -52,10 +52,16 @@ pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
     Ok(Compare { range: KeyRange::single(key), target, operator })
 }
 
-/// Parses a request.
-pub(in crate::cli) fn request(line: &str) -> Result<TxnOperation, String> {
-    let words = words(line)?;
-    let parsed = RequestLine::try_parse_from(words).map_err(|error| {
+/// Returns a parser of requests. Creating it takes much longer than parsing a line.
+pub(in crate::cli) fn request_parser() -> impl FnMut(&str) -> Result<TxnOperation, String> {
+    let mut command = RequestLine::command();
+    move |line| request(&mut command, line)
+}
+
+fn request(command: &mut clap::Command, line: &str) -> Result<TxnOperation, String> {
+    let matches = command.try_get_matches_from_mut(words(line)?);
+    let parsed = matches.and_then(|mut it| RequestLine::from_arg_matches_mut(&mut it));
+    let parsed = parsed.map_err(|error| {
         let text = error.to_string();
         let first = text.lines().next().unwrap_or_default();
         let what = first.strip_prefix("error: ").unwrap_or(first);
@@ -284,6 +290,7 @@ mod tests {
 
     #[test]
     fn requests_are_read_with_their_options() {
+        let mut request = request_parser();
         let put = |key: &'static str, value: &'static str| PutRequest {
             key: key.into(),
             value: value.into(),
@@ -312,6 +319,7 @@ mod tests {
 
     #[test]
     fn a_malformed_request_is_rejected_with_its_reason() {
+        let mut request = request_parser();
         let table = [
             ("put", "required"),
             ("put k", "needs a value"),

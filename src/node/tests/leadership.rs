@@ -19,6 +19,7 @@ async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() 
         raft.status().term != term && raft.read_barrier(Instant::now() + WAIT_MAX).await.is_ok()
     })
     .await;
+    drop((raft, members));
     node.shutdown().await;
 }
 
