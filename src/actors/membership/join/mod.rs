@@ -4,7 +4,7 @@
 //! membership actor                     snapshot actor
 //!   hold the log
 //!   Preseed  ───────────────────────>  a member exports a snapshot
-//!            <─────────── Exported     it sends the file to the new node
+//!            <─────────── Exported     it streams the snapshot to the new node
 //!            <──────── Transferred     the node verifies and installs it
 //!            <──────────── Applied
 //!   add_learner
