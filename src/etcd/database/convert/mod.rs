@@ -11,12 +11,15 @@
 mod permission;
 mod replay;
 mod tail;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::mem;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use bytesize::ByteSize;
@@ -43,6 +46,9 @@ use crate::types::{
 
 /// Changes are applied when they have this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
+
+/// Nothing reads the files before the conversion flushes them, so only their size causes a flush.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// How many problems are listed.
 const LISTED_MAX: usize = 100;
@@ -129,6 +135,7 @@ pub fn begin(
     let flush_bytes = (database_bytes / 8).clamp(8 << 20, 64 << 20) as usize;
     let options = StateOptions {
         flush_bytes,
+        flush_interval: FLUSH_INTERVAL,
         unflushed_bytes_max: 3 * flush_bytes,
         scrub_bytes_per_second: 0,
         ..options
@@ -249,6 +256,8 @@ impl Converter {
         let (mut changes, mut leased) = (Vec::new(), HashMap::new());
         let (mut next, mut versions, mut bytes, mut applied_bytes) =
             (Revision::new(Revision::EMPTY_STORE, 0), 0, 0, 0);
+        // etcd has removed the compacted versions, so a search for them can wait.
+        let removal = self.state.pins().pause();
         visit_changes(database, |pair| {
             if let Err(problem) = fit::sizes(&pair) {
                 self.list([format!("{problem} (delete it, and compact etcd past the delete)")]);
@@ -256,7 +265,8 @@ impl Converter {
             }
             if pair.mod_revision > next.main {
                 if bytes - applied_bytes >= BATCH_BYTES {
-                    self.apply(mem::take(&mut changes), None)?;
+                    self.apply_history(mem::take(&mut changes), next.main)?;
+                    removal.renew();
                     self.check_space()?;
                     progress(bytes as u64).then_some(()).ok_or(ConvertError::Cancelled)?;
                     applied_bytes = bytes;
@@ -284,9 +294,20 @@ impl Converter {
         })?;
         let compacted = self.backend.compact_revision;
         changes.extend((compacted > next.main).then_some(Change::SetRevision(compacted)));
-        changes.extend((compacted > 0).then_some(Change::Compact(compacted)));
-        self.apply(changes, None)?;
+        self.apply_history(changes, compacted.max(next.main))?;
         self.add_leases(leased).map(|()| versions)
+    }
+
+    /// Applies the versions up to a main revision. Those that etcd has compacted lack their
+    /// predecessors, which the state accepts only together with the compaction.
+    fn apply_history(&mut self, mut changes: Vec<Change>, last: u64) -> Result<(), ConvertError> {
+        // After a version that does not fit, the later ones of its key lack a predecessor too.
+        if !self.unfit.is_empty() {
+            return Ok(());
+        }
+        let compacted = self.backend.compact_revision.min(last);
+        changes.extend((compacted > 0).then_some(Change::Compact(compacted)));
+        self.apply(changes, None)
     }
 
     fn add_leases(&mut self, leased: HashMap<Bytes, LeaseId>) -> Result<(), ConvertError> {
