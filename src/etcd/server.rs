@@ -107,7 +107,11 @@ impl EtcdProtocol {
         let (routes, client, remote) = (Arc::clone(&self.routes), Arc::clone(peer), peer.remote);
         let service = service_fn(move |request: Request<Incoming>| {
             let (routes, peer) = (Arc::clone(&routes), Arc::clone(&client));
-            async move { Ok::<_, Infallible>(routes.serve(&peer, request).await.map(InParts::new)) }
+            async move {
+                let version = request.version();
+                let response = routes.serve(&peer, request).await;
+                Ok::<_, Infallible>(response.map(|body| InParts::new(body, version)))
+            }
         });
         let hint = match peer.has_tls {
             false => "; if the client uses https://, the cause is that this listener has no TLS",

@@ -1,7 +1,7 @@
 //! Streaming calls of etcd's API, through the JSON gateway.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write as _};
+use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -46,12 +46,16 @@ fn post(node: &Node, token: &str, path: &str, body: &Value) -> impl Iterator<Ite
     body.map(|line| serde_json::from_str(&line).expect("JSON"))
 }
 
-/// Calls a streaming method as root, and returns its messages.
-fn stream(node: &Node, path: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
+fn root_token(node: &Node) -> String {
     let root = root_credentials();
     let login = json!({"name": root.access_key_id, "password": root.secret_access_key.expose()});
     let login = post(node, "", "/v3/auth/authenticate", &login).next().expect("a response");
-    post(node, login["token"].as_str().expect("a token"), path, request).map(|mut line| {
+    login["token"].as_str().expect("a token").to_owned()
+}
+
+/// Calls a streaming method as root, and returns its messages.
+fn stream(node: &Node, path: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
+    post(node, &root_token(node), path, request).map(|mut line| {
         assert!(line["result"].is_object(), "{line}");
         line["result"].take()
     })
@@ -146,4 +150,32 @@ async fn a_revision_above_the_limit_cancels_the_watch_and_none_of_it_is_sent() {
     assert!(response["canceled"] == true && response["events"].is_null());
     assert!(response["cancel_reason"].to_string().contains("raise range_bytes_max"), "{response}");
     assert_eq!(metric(node, "chainfire_watches_too_large_total"), 1.0);
+}
+
+/// etcd3gw parses each chunk as one message.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_http_chunk_of_a_watch_is_one_whole_message() {
+    let cluster = start("");
+    let (node, client) = (&cluster.nodes[0], cluster.client());
+    fill(&client, 1, 1_000_000).await;
+    client.delete_range(KeyRange::prefix("k/")).await.expect("deleted");
+    let [key, end] = ["k/", "k0"].map(|key| BASE64_STANDARD.encode(key));
+    let create = json!({"key": key, "range_end": end, "prev_kv": true, "start_revision": 1});
+    let body = json!({"create_request": create}).to_string();
+    let mut socket = TcpStream::connect(node.etcd.expect("a listener")).expect("connected");
+    socket.set_read_timeout(Some(WAIT_MAX)).expect("a valid timeout");
+    let head = format!("Authorization: {}\r\nContent-Length: {}", root_token(node), body.len());
+    write!(socket, "POST /v3/watch HTTP/1.1\r\nHost: test\r\n{head}\r\n\r\n{body}").expect("sent");
+    let mut response = BufReader::new(socket);
+    let line =
+        |response: &mut BufReader<_>| response.lines().next().expect("a line").expect("text");
+    while !line(&mut response).is_empty() {}
+    let mut events = 0;
+    while events < 2 {
+        let bytes = usize::from_str_radix(&line(&mut response), 16).expect("the size of a chunk");
+        let mut chunk = vec![0; bytes + "\r\n".len()];
+        response.read_exact(&mut chunk).expect("a chunk");
+        let message: Value = serde_json::from_slice(&chunk).expect("one whole message");
+        events += message["result"]["events"].as_array().map_or(0, Vec::len);
+    }
 }

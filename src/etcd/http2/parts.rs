@@ -2,25 +2,31 @@
 //!
 //! A stream claims the connection's flow-control window for all that it has been given. With whole
 //! pages, an event or a lease renewal would wait for a page of every list on its connection.
+//!
+//! A response over HTTP/1.1 is never split. There each part would become a chunk, and clients such
+//! as etcd3gw parse each chunk as one message.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use http::Version;
 use hyper::body::{Body, Frame, SizeHint};
 
 /// The size of a part, and of a stream's send buffer.
 pub(in crate::etcd) const PART_BYTES: usize = 64 * 1_024;
 
-/// A body whose frames have at most [`PART_BYTES`].
+/// A body whose frames have at most [`PART_BYTES`] over HTTP/2.
 pub(in crate::etcd) struct InParts<B> {
     body: B,
     rest: Bytes,
+    part_bytes: usize,
 }
 
 impl<B> InParts<B> {
-    pub(in crate::etcd) fn new(body: B) -> Self {
-        Self { body, rest: Bytes::new() }
+    pub(in crate::etcd) fn new(body: B, version: Version) -> Self {
+        let part_bytes = if version == Version::HTTP_2 { PART_BYTES } else { usize::MAX };
+        Self { body, rest: Bytes::new(), part_bytes }
     }
 }
 
@@ -39,7 +45,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for InParts<B> {
                 None => return Poll::Ready(None),
             }
         }
-        let bytes = self.rest.len().min(PART_BYTES);
+        let bytes = self.rest.len().min(self.part_bytes);
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(bytes)))))
     }
 
@@ -61,7 +67,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_frame_is_split_and_the_remaining_length_stays_exact() {
-        let mut body = InParts::new(Full::new(Bytes::from(vec![7; 2 * PART_BYTES + 1])));
+        let mut body =
+            InParts::new(Full::new(Bytes::from(vec![7; 2 * PART_BYTES + 1])), Version::HTTP_2);
         for (bytes, left) in [(PART_BYTES, PART_BYTES as u64 + 1), (PART_BYTES, 1), (1, 0)] {
             assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap().len(), bytes);
             assert_eq!((body.size_hint().exact(), body.is_end_stream()), (Some(left), left == 0));
