@@ -97,7 +97,7 @@ fn single(key: &'static str) -> RangeRequest {
     RangeRequest::new(KeyRange::single(key))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn reads_reflect_puts_and_deletes() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
@@ -116,7 +116,7 @@ async fn reads_reflect_puts_and_deletes() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_retry_over_another_connection_gets_the_first_response() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
@@ -129,7 +129,7 @@ async fn a_retry_over_another_connection_gets_the_first_response() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_long_range_is_returned_in_bounded_pages_at_one_revision() {
     let mut store = Store::start().await;
     for key in 0..6 {
@@ -162,7 +162,7 @@ async fn a_long_range_is_returned_in_bounded_pages_at_one_revision() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn read_txn_bypasses_the_log_and_rejects_writes() {
     let mut store = Store::start().await;
     store.put("a", "1").await;
@@ -201,7 +201,7 @@ async fn read_txn_bypasses_the_log_and_rejects_writes() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_invalid_request_gets_a_specific_error() {
     let mut store = Store::start().await;
     let put =
@@ -241,7 +241,7 @@ async fn an_invalid_request_gets_a_specific_error() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_node_reports_its_status_and_the_members() {
     let mut store = Store::start().await;
     let revision = store.put("a", "1").await;
@@ -279,7 +279,7 @@ async fn the_status_is_never_older_than_an_acknowledged_write() {
     store.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn malformed_connections_do_not_disturb_other_clients() {
     let mut store = Store::start().await;
     let ports = [store.node.client_addr(), store.node.peer_addr()];

@@ -98,8 +98,9 @@ pub struct NodeConfig {
     pub log: Option<String>,
     /// The `HOST:PORT` of a collector that receives traces of slow requests by OTLP over HTTP.
     pub otlp_endpoint: Option<String>,
-    /// The number of threads for connections and consensus; disk I/O has its own. Defaults to half
-    /// of the processors, because more threads increase the latency of a write.
+    /// The number of threads for connections and consensus; disk I/O has its own. Defaults to
+    /// `TOKIO_WORKER_THREADS`, or else to half of the processors, because more threads increase the
+    /// latency of a write.
     pub worker_threads: Option<NonZeroUsize>,
     /// Client addresses of the members of a cluster to join. Used only with a new data directory.
     pub join: Vec<String>,

@@ -15,6 +15,9 @@ use super::{discovery, etcd_phrases, process};
 use crate::actors::ExitReason;
 use crate::config::NodeConfig;
 
+/// The variable by which every program on tokio gets its number of worker threads.
+const WORKER_THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+
 /// Runs a node until it receives SIGTERM or SIGINT, or fails.
 ///
 /// When the node is ready to serve, it prints one line starting with `ready` to standard output. A
@@ -63,7 +66,17 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
 
 fn worker_threads(config: &NodeConfig) -> usize {
     let half = || available_parallelism().map_or(1, |processors| processors.get().div_ceil(2));
-    config.worker_threads.map_or_else(half, NonZeroUsize::get)
+    let variable = || {
+        let value = std::env::var(WORKER_THREADS_VARIABLE).ok()?;
+        let warn = |_: &_| {
+            tracing::warn!(
+                value,
+                "ignoring {WORKER_THREADS_VARIABLE}: it is not a positive number"
+            );
+        };
+        value.parse().inspect_err(warn).ok()
+    };
+    config.worker_threads.or_else(variable).map_or_else(half, NonZeroUsize::get)
 }
 
 async fn run_until_exit(

@@ -142,7 +142,7 @@ async fn the_node_ends_after_a_panic(task: Task) {
     assert!(reason.to_string().contains(task.1), "{task:?}: {reason}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn after_a_panic_of_any_task_its_work_resumes_or_the_node_ends() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = busy_cluster(directory.path()).await.unwrap();
@@ -162,7 +162,7 @@ async fn after_a_panic_of_any_task_its_work_resumes_or_the_node_ends() {
     trials.await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_dropped_node_stops_and_frees_its_directory_and_ports() {
     let directory = tempfile::tempdir().unwrap();
     let mut config = NodeConfig::for_test(directory.path());
@@ -179,7 +179,7 @@ async fn a_dropped_node_stops_and_frees_its_directory_and_ports() {
     node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_embedded_node_repairs_itself_and_serves_at_the_same_address() {
     let mut cluster = Cluster::start(3).await.unwrap();
     cluster.client().await.unwrap().put("key", "value").await.unwrap();

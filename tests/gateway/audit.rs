@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::gateway::support::Server;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn rejected_requests_and_writes_are_audited_with_their_caller() {
     let server = Server::start_with(|config| {
         config.audit.file = Some(config.data_dir.with_file_name("audit.jsonl"));

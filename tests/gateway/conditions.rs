@@ -17,7 +17,7 @@ fn assert_precondition_failed(response: &Response) {
     assert_eq!(response.refusal(), (412, "PreconditionFailed".to_owned()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_conditional_write_succeeds_only_on_the_expected_version() {
     let server = Server::start().await;
     assert_precondition_failed(&conditional(&server, "PUT", "1", "if-match", "*").await);
@@ -51,7 +51,7 @@ async fn a_conditional_write_succeeds_only_on_the_expected_version() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_write_with_an_unsigned_condition_is_rejected() {
     let server = Server::start().await;
     server.call("PUT", "/v1/keys/k", "1").await.expect_ok();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::gateway::support::Server;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_examples_from_etcds_documentation_work() {
     let server = Server::start().await;
     let put =
@@ -56,7 +56,7 @@ async fn the_examples_from_etcds_documentation_work() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn member_list_and_status_have_etcds_fields() {
     let server = Server::start().await;
     for body in ["", "{}", r#"{"linearizable":true}"#] {
@@ -76,7 +76,7 @@ async fn member_list_and_status_have_etcds_fields() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_invalid_body_gets_a_descriptive_400_and_changes_nothing() {
     let server = Server::start().await;
     let revision = |json: &Value| json["header"]["revision"].clone();

@@ -168,7 +168,7 @@ fn unframe(mut frames: Bytes) -> Vec<Bytes> {
     messages
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn grpc_and_json_read_each_others_writes() {
     let etcd = Etcd::start().await;
     etcd.put("a1", b"one".to_vec()).await.unwrap();
@@ -183,7 +183,7 @@ async fn grpc_and_json_read_each_others_writes() {
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_range_of_many_pages_is_returned_completely() {
     let etcd = Etcd::start().await;
     for number in 0..5 {
@@ -196,7 +196,7 @@ async fn a_range_of_many_pages_is_returned_completely() {
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_range_of_many_keys_is_returned_completely_over_both_protocols() {
     const KEYS: u32 = 50_000;
     let etcd = Etcd::start().await;
@@ -225,7 +225,7 @@ async fn a_range_of_many_keys_is_returned_completely_over_both_protocols() {
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_range_above_the_response_limit_is_rejected_with_the_name_of_the_setting() {
     let bytes_max = u64::try_from(ANSWER_BYTES_MAX).unwrap();
     let etcd = Etcd::start_with(|config| config.etcd.range_bytes_max = bytes_max).await;
@@ -238,7 +238,7 @@ async fn a_range_above_the_response_limit_is_rejected_with_the_name_of_the_setti
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_request_without_a_valid_token_is_rejected() {
     let mut etcd = Etcd::start().await;
     let valid = etcd.token.take().unwrap();
@@ -252,7 +252,7 @@ async fn a_request_without_a_valid_token_is_rejected() {
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_password_change_invalidates_the_old_password_and_its_tokens() {
     let mut etcd = Etcd::start().await;
     let (name, password) = ("ann".to_owned(), "first".to_owned());
@@ -270,7 +270,7 @@ async fn a_password_change_invalidates_the_old_password_and_its_tokens() {
     etcd.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_stopping_node_ends_watches_with_unavailable() {
     use chainfire::etcd::wire::etcdserverpb::WatchCreateRequest;
     use chainfire::etcd::wire::etcdserverpb::watch_request::RequestUnion;
@@ -289,7 +289,7 @@ async fn a_stopping_node_ends_watches_with_unavailable() {
     assert_eq!((code, &text[..]), (UNAVAILABLE, "etcdserver: server stopped"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn json_may_be_signed_in_place_of_a_token() {
     let Etcd { server, address: etcd, .. } = Etcd::start().await;
     let signed = |path: &str, json: &str| {

@@ -2,7 +2,7 @@
 
 use crate::gateway::support::{Response, Server};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_value_is_a_body_and_its_revision_the_entity_tag() {
     let server = Server::start().await;
     let value: Vec<u8> = (0..=255).collect();
@@ -37,7 +37,7 @@ async fn a_value_is_a_body_and_its_revision_the_entity_tag() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_prefix_lists_pairs_as_json() {
     let server = Server::start().await;
     for key in ["app/a", "app/b", "app/c", "apple"] {
@@ -65,7 +65,7 @@ async fn a_prefix_lists_pairs_as_json() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_invalid_request_gets_an_error_code_and_a_message() {
     let server = Server::start().await;
     let long = format!("/v1/keys/{}", "k".repeat(1_975));
@@ -100,7 +100,7 @@ async fn an_invalid_request_gets_an_error_code_and_a_message() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_key_can_be_named_as_a_parameter() {
     let server = Server::start().await;
     for (number, key) in ["%2Fregistry%2F", "a%2F%2Fb", "..", "a%00b", "plain"].iter().enumerate() {
@@ -118,7 +118,7 @@ async fn every_key_can_be_named_as_a_parameter() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_long_listing_is_returned_at_once_or_in_pages_at_one_revision() {
     let server = Server::start().await;
     // The values fill three of the store's internal pages.

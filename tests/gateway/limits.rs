@@ -11,7 +11,7 @@ use crate::gateway::support::{Server, read_response};
 
 const BODY_BYTES_MAX: usize = 1_536 * 1_024;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_body_is_accepted_up_to_its_limit() {
     let server = Server::start().await;
     // The key counts towards the limit.
@@ -42,7 +42,7 @@ async fn a_body_is_accepted_up_to_its_limit() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_request_head_is_accepted_up_to_its_limits() {
     let server = Server::start().await;
     let mut many = server.draft("GET", "/v1/keys/k", "");
@@ -58,7 +58,7 @@ async fn a_request_head_is_accepted_up_to_its_limits() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_connection_serves_many_requests_and_closes_when_idle() {
     let server = Server::start_with(|config| config.http.idle_timeout_ms = 300).await;
     let mut stream = TcpStream::connect(&server.host).await.expect("connected");
@@ -79,7 +79,7 @@ async fn a_connection_serves_many_requests_and_closes_when_idle() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_stalled_upload_and_an_unread_response_time_out() {
     let server = Server::start_with(|config| {
         config.http.request_timeout_ms = 500;
@@ -118,7 +118,7 @@ async fn unfinished_upload(server: &Server, length: usize) -> TcpStream {
     stream
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lease_list_that_exceeds_the_free_memory_is_rejected() {
     let bytes_max = 16 * 1_024 * 1_024;
     let server = Server::start_with(|config| {
@@ -155,7 +155,7 @@ async fn a_lease_list_that_exceeds_the_free_memory_is_rejected() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_unauthenticated_request_is_rejected_before_its_body_is_read() {
     let server = Server::start().await;
     let mut request = server.draft("PUT", "/v1/keys/k", "");
@@ -166,7 +166,7 @@ async fn an_unauthenticated_request_is_rejected_before_its_body_is_read() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn metrics_and_probes_need_no_authentication_and_reveal_no_key() {
     let server = Server::start().await;
     server.call("PUT", "/v1/keys/very-secret-key", "very-secret-value").await.expect_ok();

@@ -47,7 +47,7 @@ async fn tree(server: &Server, parameters: &str) -> Vec<String> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_tree_is_listed_in_pages_at_any_revision() {
     let server = Server::start().await;
     for key in ["a/b", "a/b/c", "a/d/e", "b", "z"] {
@@ -79,7 +79,7 @@ async fn link(server: &Server, ends_in_seconds: u64) -> Signer {
     Signer::new(text("access_key_id"), secret, text("cluster_name"), "chainfire")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_idle_watch_ends_when_its_access_key_expires() {
     let server = Server::start().await;
     // The key must not expire before a slow machine has started the watch.
@@ -91,7 +91,7 @@ async fn an_idle_watch_ends_when_its_access_key_expires() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_link_reads_its_prefix_and_does_nothing_else() {
     let server = Server::start().await;
     server.call("PUT", "/v1/keys/app/a", "1").await.expect_ok();
@@ -140,7 +140,7 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     let server = Server::start().await;
     let written = server.call("PUT", "/v1/keys/app/a", "1").await.expect_ok().json();
@@ -192,7 +192,7 @@ async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_console_api_reports_backups_and_audit_records_and_accepts_member_ids() {
     let server = Server::start_with(|config| {
         config.name = "2".to_owned();
@@ -219,7 +219,7 @@ async fn the_console_api_reports_backups_and_audit_records_and_accepts_member_id
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_console_is_served_without_authentication_and_contains_no_data() {
     let server = Server::start().await;
     let port = server.node.http_addr().port();

@@ -4,7 +4,7 @@ use chainfire::config::ListenEtcd;
 
 use crate::gateway::support::Server;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn without_authentication_local_requests_are_served_and_cross_site_requests_are_not() {
     let server = Server::start_with(|config| config.auth.insecure_no_auth = true).await;
     let bare = |method: &str, body: &str| server.bare(method, "/v1/keys/k", body);
@@ -30,7 +30,7 @@ async fn without_authentication_local_requests_are_served_and_cross_site_request
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_etcd_listener_also_rejects_cross_site_requests() {
     let server = Server::start_with(|config| {
         config.auth.insecure_no_auth = true;

@@ -91,7 +91,7 @@ fn example(path: &str, operation: &Value) -> (String, Vec<u8>) {
     (target, body)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_examples_get_responses_that_match_their_schemas() {
     let server = Server::start().await;
     let root = description();

@@ -49,7 +49,7 @@ fn method(mut request: Request, method: &str) -> Request {
     request
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_request_that_was_changed_after_signing_is_rejected() {
     let server = start().await;
     let list = || server.signed("GET", "/v1/keys?prefix=app%2F&limit=1", "");
@@ -80,7 +80,7 @@ async fn a_request_that_was_changed_after_signing_is_rejected() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_incomplete_or_ambiguous_request_is_rejected() {
     let server = start().await;
     let draft = || server.draft("PUT", "/v1/keys/app/a%20b", "other");
@@ -150,7 +150,7 @@ async fn an_incomplete_or_ambiguous_request_is_rejected() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_invalid_or_ambiguous_target_is_rejected() {
     let server = start().await;
     // Each request has a correct signature for its target.
@@ -188,7 +188,7 @@ async fn an_invalid_or_ambiguous_target_is_rejected() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_body_that_does_not_match_its_declared_hash_is_rejected() {
     let server = start().await;
     let declared = |value: &str| {
@@ -222,7 +222,7 @@ fn presigned(server: &Server, path: &str, date: i64, expires_seconds: u64) -> Re
     server.bare("GET", &target, "").without("x-amz-date")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_presigned_url_permits_only_the_signed_read() {
     let server = start().await;
     let link = || presigned(&server, "/v1/keys/app/a b", 0, 60);
@@ -270,7 +270,7 @@ async fn a_presigned_url_permits_only_the_signed_read() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_unknown_key_and_a_wrong_secret_get_the_same_response() {
     let server = start().await;
     let by = |id: &str| {

@@ -6,7 +6,7 @@ use crate::gateway::support::{
 
 const REPLAYED: &str = "x-chainfire-replayed";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_write_sent_twice_is_applied_once() {
     let server = Server::start().await;
     let json = |body: &str| body.to_owned().into_bytes();
@@ -37,7 +37,7 @@ async fn a_write_sent_twice_is_applied_once() {
 }
 
 /// Replaying a captured grant must not restore a role that has since been revoked.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replayed_access_change_is_not_applied_again() {
     let server = Server::start().await;
     let change = |json: &str| server.signed("POST", "/v1/access", json);
@@ -57,7 +57,7 @@ async fn a_replayed_access_change_is_not_applied_again() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_nonce_allows_identical_writes_within_one_second() {
     let server = Server::start().await;
     let bare = server.bare("PUT", "/v1/keys/k", "v");
@@ -76,7 +76,7 @@ async fn a_nonce_allows_identical_writes_within_one_second() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replay_is_recognized_after_a_restart_and_rejected_by_another_host() {
     let server = Server::start().await;
     let stolen = server.signed("PUT", "/v1/keys/k", "v");
@@ -102,7 +102,7 @@ async fn a_replay_is_recognized_after_a_restart_and_rejected_by_another_host() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replay_of_a_failed_write_gets_the_same_error() {
     let server = Server::start().await;
     let missing = server.signed("DELETE", "/v1/keys/none", Vec::new());
@@ -117,7 +117,7 @@ async fn a_replay_of_a_failed_write_gets_the_same_error() {
 /// The HTTP address that every node of the cluster advertises.
 const SHARED_NAME: &str = "store.test:80";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_write_is_applied_once_whichever_node_receives_the_replay() {
     let first = Server::start_with(|config| {
         config.name = "a".to_owned();

@@ -44,7 +44,7 @@ fn assert_denied(response: &Response) {
     assert_eq!((status, code.as_str()), (403, "AccessDenied"), "{}", response.text());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_user_can_do_only_what_its_roles_grant() {
     let server = Server::start().await;
     let ann = ann(&server).await;

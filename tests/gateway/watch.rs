@@ -44,7 +44,7 @@ impl WatchStream {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_watch_streams_events_and_resumes_from_the_last_event_id() {
     let server = Server::start().await;
     let request = server.signed("GET", "/v1/watch?prefix=w%2F&prev", "");
@@ -78,7 +78,7 @@ async fn a_watch_streams_events_and_resumes_from_the_last_event_id() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_invalid_or_excess_watch_is_rejected_immediately() {
     let server = Server::start_with(|config| config.http.connections_max = 8).await;
     for _ in 0..3 {
@@ -112,7 +112,7 @@ async fn an_invalid_or_excess_watch_is_rejected_immediately() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn lease_responses_match_etcds_gateway() {
     let server = Server::start().await;
     let granted = server.post("/v1/lease/grant", r#"{"TTL": 60}"#).await.json();

@@ -64,8 +64,9 @@ class Container:
         for device in ("/dev/null", "/dev/urandom"):
             self.mount(Path(device), device)
         user, group = self.config["User"].split(":")
+        workers = [f"{name}={value}" for name, value in os.environ.items() if name == "TOKIO_WORKER_THREADS"]
         self.prefix = host.command(
-            "env", "--ignore-environment", *self.config["Env"], *env, shutil.which("unshare"),
+            "env", "--ignore-environment", *self.config["Env"], *workers, *env, shutil.which("unshare"),
             "--pid", "--mount-proc", "--kill-child", "--propagation=unchanged",
             f"--root={self.root}", f"--wd={self.config['WorkingDir']}",
             f"--setuid={user}", f"--setgid={group}",

@@ -3,6 +3,8 @@
 harness="$(realpath "$(dirname "${BASH_SOURCE[0]}")")"
 launcher_pids=()
 ready_lines=
+# For the nodes that a script starts itself; see `python`.
+export TOKIO_WORKER_THREADS="${TOKIO_WORKER_THREADS:-4}"
 
 # start_nodes BINARY DIRECTORY NAME,... [FLAG...]: waits until the nodes are ready.
 start_nodes() {

@@ -82,7 +82,7 @@ fn random_write(random: &mut StdRng, keys: &mut BTreeSet<Bytes>) -> Operation {
     Operation::Txn(all_of(operations.collect()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts() {
     for seed in 0..2 {
         let (directory, mut random) = (TempDir::new().unwrap(), StdRng::seed_from_u64(seed));
@@ -117,7 +117,7 @@ async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_listing_visits_the_range_once_while_keys_are_created_and_deleted() {
     let directory = TempDir::new().unwrap();
     let (store, _) = open(directory.path(), eager_flush()).unwrap();
@@ -140,7 +140,7 @@ async fn a_listing_visits_the_range_once_while_keys_are_created_and_deleted() {
     assert_eq!(count(&view, &KeyRange::all(), 0, 0).0, 20_000 + 40 - 40 * 300 + 5_000);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn keys_that_are_imported_in_parts_of_one_revision_are_counted() {
     let directory = TempDir::new().unwrap();
     let (store, _) = open(directory.path(), eager_flush()).unwrap();

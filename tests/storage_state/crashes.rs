@@ -98,7 +98,7 @@ fn small() -> StateOptions {
     StateOptions { flush_bytes: 8 << 10, ..eager_flush() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();

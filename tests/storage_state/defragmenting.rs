@@ -32,7 +32,7 @@ async fn fill_and_empty(store: &StateStore) {
     wait_for("compaction has finished", || store.stats().unwrap().versions < 800);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_file_shrinks_while_others_read_and_write() {
     let directory = TempDir::new().unwrap();
     let (store, watch) = open(directory.path(), eager_flush()).unwrap();
@@ -63,7 +63,7 @@ async fn the_file_shrinks_while_others_read_and_write() {
     assert_writable(store, directory.path()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_space_of_deleted_and_compacted_keys_is_reclaimed() {
     let directory = TempDir::new().unwrap();
     let (store, _watch) = open(directory.path(), eager_flush()).unwrap();
@@ -77,7 +77,7 @@ async fn the_space_of_deleted_and_compacted_keys_is_reclaimed() {
     assert_eq!(store.view().unwrap().revision(), revision);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_concurrent_defragmentation_is_rejected_as_busy() {
     let directory = TempDir::new().unwrap();
     let (store, _watch) = open(directory.path(), eager_flush()).unwrap();

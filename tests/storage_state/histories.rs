@@ -229,7 +229,7 @@ impl History {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn random_histories_agree_with_a_state_in_memory() {
     for seed in seeds(0, HISTORIES) {
         History::new(seed, manual_flush()).run().await;
@@ -247,14 +247,14 @@ fn staging() -> StateOptions {
     StateOptions { apply_limits, ..manual_flush() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
     for seed in seeds(900, HISTORIES) {
         History::new(seed, staging()).run().await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn random_histories_of_prepared_writes_agree_with_a_state_in_memory() {
     for seed in seeds(1_800, HISTORIES / 2) {
         History { leader: Some(MemoryView::new()), ..History::new(seed, staging()) }.run().await;

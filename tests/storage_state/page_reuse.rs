@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::storage_state::support::{execute, manual_flush, open};
 use crate::support::requests::put_request;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_flusher_waits_for_a_slow_reader_instead_of_filling_the_map() {
     let directory = TempDir::new().unwrap();
     let options = StateOptions { map_bytes: 4 << 20, ..manual_flush() };

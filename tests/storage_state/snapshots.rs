@@ -224,7 +224,7 @@ async fn a_snapshot_file_with_a_flipped_bit_is_not_shared() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn writes_continue_while_a_snapshot_is_built() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;

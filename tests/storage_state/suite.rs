@@ -26,7 +26,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn openrafts_suite_passes_with_the_log_and_the_state_together() {
     Suite::test_all(Builder).await.unwrap();
 }

@@ -15,6 +15,12 @@ use chainfire::wait::{WAIT_MAX, wait_for};
 /// The binary under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_chainfire");
 
+/// The variable that sets the number of a node's worker threads.
+pub const WORKER_THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+
+/// On two processors a node would have one worker, and its tasks would never run in parallel.
+const WORKER_THREADS: &str = "4";
+
 /// How many lines of a log a failing test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
@@ -40,6 +46,9 @@ impl Process {
 
     /// Starts `command` with a standard error that need not lead to the file `log`.
     pub fn start_logging_to(command: &mut Command, log: &Path, stderr: Stdio) -> Self {
+        if command.get_envs().all(|(name, _)| name != WORKER_THREADS_VARIABLE) {
+            command.env(WORKER_THREADS_VARIABLE, WORKER_THREADS);
+        }
         let mut child =
             command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("the process starts");
         let pipe = BufReader::new(child.stdout.take().expect("the stream is piped"));

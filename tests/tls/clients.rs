@@ -13,7 +13,7 @@ async fn refusal(client: ClientBuilder) -> String {
     soon(client.connect()).await.expect_err("the connection is rejected").to_string()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_client_over_tls_writes_and_reads() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -32,7 +32,7 @@ async fn a_client_over_tls_writes_and_reads() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_client_certificate_does_not_replace_the_access_key() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -52,7 +52,7 @@ async fn a_client_certificate_does_not_replace_the_access_key() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_client_certificate_is_required_and_must_be_signed_by_the_ca() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -81,7 +81,7 @@ async fn a_client_certificate_is_required_and_must_be_signed_by_the_ca() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_client_rejects_a_certificate_from_another_ca_or_for_another_host() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -100,7 +100,7 @@ async fn a_client_rejects_a_certificate_from_another_ca_or_for_another_host() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_expired_certificate_is_reported_and_not_trusted() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -114,7 +114,7 @@ async fn an_expired_certificate_is_reported_and_not_trusted() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn both_sides_report_a_mismatch_between_tls_and_plaintext() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");

@@ -23,7 +23,7 @@ async fn chainfire(server: &SingleNode, arguments: &[&str]) -> (Option<i32>, Str
     (output.status.code(), String::from_utf8(text).expect("text"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_tls_flags_connect_to_a_node() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");

@@ -83,7 +83,7 @@ async fn status_line(mut stream: TlsStream<TcpStream>, request: &str) -> String 
     response.lines().next().unwrap_or_default().to_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn tls_1_2_is_accepted_for_http_and_etcd_but_not_for_rpc() {
     let node = MutualTlsNode::start().await;
     for address in [node.etcd(), node.server.node.http_addr()] {
@@ -94,7 +94,7 @@ async fn tls_1_2_is_accepted_for_http_and_etcd_but_not_for_rpc() {
     node.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn idle_connections_with_a_certificate_are_kept() {
     let node = MutualTlsNode::start().await;
     let mut idle = Vec::new();
@@ -107,7 +107,7 @@ async fn idle_connections_with_a_certificate_are_kept() {
     node.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_certificate_that_names_no_user_is_counted() {
     let node = MutualTlsNode::start().await;
     let stream = node.connect(node.etcd(), &TLS13).await.expect("TLS");
@@ -117,7 +117,7 @@ async fn a_certificate_that_names_no_user_is_counted() {
     node.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_burst_of_connections_waits_for_its_handshakes() {
     let node = MutualTlsNode::start().await;
     let connect = async |_| {
@@ -129,7 +129,7 @@ async fn a_burst_of_connections_waits_for_its_handshakes() {
     node.server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn only_the_named_cipher_suites_are_offered() {
     let named = vec!["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305".to_owned()];
     for (suites, expected) in

@@ -41,7 +41,7 @@ async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> String {
     String::from_utf8_lossy(&response).into_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn https_is_served_and_plain_http_gets_an_error_that_says_to_use_tls() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -63,7 +63,7 @@ async fn https_is_served_and_plain_http_gets_an_error_that_says_to_use_tls() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn https_without_a_required_client_certificate_gets_no_response() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");

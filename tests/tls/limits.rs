@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use super::certificates::{Authority, section};
 use super::nodes::SingleNode;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_stalled_tls_handshake_times_out() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");
@@ -33,7 +33,7 @@ async fn a_stalled_tls_handshake_times_out() {
     server.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_connection_beyond_the_limit_gets_an_error_message() {
     let files = tempfile::tempdir().expect("a directory");
     let authority = Authority::new(files.path(), "ours");

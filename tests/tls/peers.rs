@@ -84,7 +84,7 @@ fn refused(node: &Node, reason: &str) -> bool {
     node.metrics().render().lines().any(|line| line.starts_with(&start) && !line.ends_with(" 0"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn three_nodes_replicate_over_tls_a_fourth_joins_and_a_foreign_certificate_is_rejected() {
     let cluster = Cluster::new();
     let mut nodes = Vec::new();
@@ -118,7 +118,7 @@ async fn three_nodes_replicate_over_tls_a_fourth_joins_and_a_foreign_certificate
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_member_with_the_certificate_of_another_host_is_rejected() {
     let cluster = Cluster::new();
     let config = |index| {

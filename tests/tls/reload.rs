@@ -8,7 +8,7 @@ use chainfire::wait::{eventually, soon};
 use super::certificates::{Authority, section};
 use super::nodes::SingleNode;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_certificate_is_served_without_a_restart_and_an_invalid_one_is_ignored() {
     let files = tempfile::tempdir().expect("a directory");
     let before = Authority::new(files.path(), "before");

@@ -8,7 +8,7 @@ use super::reads::{config, start};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::wait::{WAIT_MAX, eventually};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(config(directory.path(), "leader")).await;
@@ -23,7 +23,7 @@ async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() 
     node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_leader_without_a_quorum_sends_no_heartbeats() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut nodes = vec![start(config(directory.path(), "n1")).await];

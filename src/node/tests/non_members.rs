@@ -15,7 +15,7 @@ use crate::types::{
 };
 use crate::wait::WAIT_MAX;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_non_member_may_only_query_its_membership_status() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(NodeConfig::for_test(directory.path())).await.expect("the node starts");

@@ -115,7 +115,7 @@ pub(super) fn counted(node: &Node, metric: &str) -> u64 {
 pub(super) const INSTALLED: &str = "chainfire_snapshots_total{kind=\"installed\"} ";
 const BUILT: &str = "chainfire_snapshots_total{kind=\"built\"} ";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     let directories: Vec<_> = (0..4).map(|_| tempfile::tempdir().expect("a directory")).collect();
     let leader = leader(directories[0].path()).await;
@@ -198,7 +198,7 @@ async fn leader_from(directory: &std::path::Path, index: u64) -> Node {
 /// A regression test: adding an empty learner to a leader with a purged log once failed an
 /// assertion. Which entries are read for the learner depends on how log IDs are ordered, so the log
 /// is purged at each index around those where a byte carries over.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index() {
     for carry in [256_u64, 65_536] {
         let directory = tempfile::tempdir().expect("a directory");
@@ -337,7 +337,7 @@ async fn refuses_bad_files(
     assert!(refusal.contains("format 2"), "{refusal}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn bad_snapshots_are_rejected_with_a_reason_and_change_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader = leader(&directory.path().join("1")).await;
@@ -382,7 +382,7 @@ async fn bad_snapshots_are_rejected_with_a_reason_and_change_nothing() {
     leader.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_file_resumes_after_a_restart_of_its_receiver() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader_dir = directory.path().join("1");
@@ -416,7 +416,7 @@ async fn a_file_resumes_after_a_restart_of_its_receiver() {
     leader.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_copy_of_a_stopped_member_becomes_a_new_one_that_lacks_only_the_tail() {
     let directory = tempfile::tempdir().expect("a directory");
     let (leader_dir, copy) = (directory.path().join("1"), directory.path().join("2"));

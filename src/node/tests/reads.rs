@@ -22,7 +22,7 @@ pub(super) fn config(parent: &Path, name: &str) -> NodeConfig {
     NodeConfig { name: name.to_owned(), ..NodeConfig::for_test(parent.join(name)) }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_leader_serves_reads_while_the_only_other_voter_is_untrusted() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader = start(config(directory.path(), "leader")).await;

@@ -39,7 +39,7 @@ async fn make_panic(node: &Node, child: &'static str) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_actor_that_panics_is_restarted_and_the_node_keeps_serving() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
@@ -76,7 +76,7 @@ async fn make_panic_repeatedly(node: &Node, child: &'static str) -> Infallible {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_actor_that_exhausts_its_restart_budget_stops_the_node() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
@@ -89,7 +89,7 @@ async fn an_actor_that_exhausts_its_restart_budget_stops_the_node() {
     node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn writes_survive_a_graceful_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
@@ -100,7 +100,7 @@ async fn writes_survive_a_graceful_restart() {
     node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_untrusted_node_serves_nothing_and_reports_why() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;

@@ -44,7 +44,7 @@ async fn put(node: &Node, key: &str) {
     node.handles().raft.propose(&write, soon()).await.expect("put");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_format_is_written_only_once_every_member_reads_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let parent = directory.path();
@@ -100,7 +100,7 @@ async fn a_new_format_is_written_only_once_every_member_reads_it() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
     let directory = tempfile::tempdir().expect("a directory");
     for first in [COMMAND_FORMAT_FIRST, COMMAND_FORMAT_2, COMMAND_FORMAT_VERSION] {
@@ -126,7 +126,7 @@ async fn store_id(node: &Node) -> StoreId {
     members.node_registry().store_id.expect("it was waited for")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_store_id_comes_with_the_upgrade_and_is_new_after_each_bootstrap_and_restore() {
     let directory = tempfile::tempdir().expect("a directory");
     let parent = directory.path();
@@ -173,7 +173,7 @@ fn soon() -> Instant {
     Instant::now() + WAIT_MAX
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_quota_of_a_follower_binds_the_leader_before_space_is_recorded() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader = start(config(directory.path(), "old", COMMAND_FORMAT_4)).await;
