@@ -70,9 +70,9 @@
 //! layer 2   storage, rpc       the log, the state and snapshots; RPC definitions and connections
 //! layer 1   access, machine, auth, consensus, config, telemetry, net, json
 //!                              authorization; the pure state machine; signatures; sockets and TLS
-//! layer 0   types, clock, entropy, sha256, runtime, failpoint, input, bounded, budget, wait, platform
-//!                              plain data; the only access to clocks, randomness, SHA-256 and new
-//!                              tasks; fault injection and waiting for tests
+//! layer 0   types, clock, entropy, sha256, sync, runtime, failpoint, input, bounded, budget, wait, platform
+//!                              plain data; the only access to clocks, randomness, SHA-256, locks and
+//!                              new tasks; fault injection and waiting for tests
 //! beside    client             imports only layer 0, auth, net, rpc::api and rpc::transport
 //! ```
 //!
@@ -155,6 +155,8 @@ pub mod sha256;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod storage;
+#[cfg(feature = "server")]
+mod sync;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod telemetry;

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use parking_lot::Mutex;
-
 use super::backup::BackupRecord;
 use super::certificates::TlsListener;
 use crate::clock::{monotonic, wall};
 use crate::runtime::{TaskKind, TaskTree};
+use crate::sync::Mutex;
 use crate::types::archive::{ArchiveStatus, Point};
 use crate::types::member_health::{ForeignBackups, KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};

@@ -13,11 +13,11 @@
 
 use std::sync::Arc;
 
-use parking_lot::RwLock;
 use ractor::{ActorCell, ActorRef, Message};
 use tokio::sync::oneshot;
 
 use crate::budget::{Budget, Reservation};
+use crate::sync::RwLock;
 use crate::types::RequestError;
 use crate::types::limits::SESSION_RETRY_AFTER_MS;
 

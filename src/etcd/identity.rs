@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use http::header::ORIGIN;
 use http::{HeaderMap, HeaderValue};
-use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::context::Context;
@@ -32,6 +31,7 @@ use crate::net::tls::common_name;
 use crate::rpc::transport::SessionUser;
 use crate::runtime::blocking;
 use crate::service::{Caller, CallerRefused};
+use crate::sync::Mutex;
 use crate::types::Principal;
 use crate::{clock, entropy};
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use crate::sync::Mutex;
 
 /// The maximum number of tokens that are extended.
 const EXTENDED_MAX: usize = 65_536;

@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +17,7 @@ use super::joining;
 use crate::actors::{ExitReason, NodeHandles};
 use crate::config::NodeConfig;
 use crate::runtime::{TaskTree, blocking};
+use crate::sync::Mutex;
 
 /// How long requests may take to drain after a storage failure. Most can no longer complete.
 const FAILED_SHUTDOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);

@@ -15,12 +15,12 @@ use std::{fmt, io, thread};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::injection::Injection;
+use crate::sync::{Mutex, with_scheduling_points};
 
 /// Starts the background work of one owner, and survives its restarts. Clones share the same state.
 #[derive(Clone, Default)]
@@ -173,6 +173,7 @@ impl Tasks {
         work: BoxFuture<'static, T>,
     ) -> JoinHandle<Option<T>> {
         let running = self.register(name, kind);
+        let work = with_scheduling_points(work);
         let work = AssertUnwindSafe(self.injection.around(name, work)).catch_unwind();
         self.tracker.spawn(async move {
             let outcome = running.generation.run_until_cancelled(work).await?;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 
 use super::Tasks;
+use crate::sync::Mutex;
 
 #[cfg(test)]
 tokio::task_local! {

@@ -13,13 +13,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
 use super::rate_limit::{NotAdmitted, RateLimit, RateLimiter};
 use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
+use crate::sync::Mutex;
 
 /// The table size at which the shares of idle users start to be evicted.
 const SHARES_KEPT: usize = 64;

@@ -6,10 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use super::limits::RETRY_AFTER_MS;
 use crate::clock::monotonic;
+use crate::sync::Mutex;
 use crate::types::RequestError;
 
 /// How far a user's virtual clock may be ahead of real time.

@@ -13,10 +13,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::entropy;
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::limits::KEPT_ANSWER_OVERHEAD_BYTES;
 use crate::types::{ClientId, Principal, RequestId};
 

@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -35,6 +34,7 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
 use crate::service::audit::standalone_request_id;
+use crate::sync::Mutex;
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
     ClientId, ClusterRequest, ClusterResponse, Defragmented, LogOperation, Member, NodeStatus,

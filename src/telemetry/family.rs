@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use parking_lot::RwLock;
+use crate::sync::RwLock;
 
 /// Handles of one metric, by the values of its labels.
 pub(super) struct Family<K, H> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use metrics::Label;
 use metrics_exporter_prometheus::PrometheusHandle;
-use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
@@ -19,6 +18,7 @@ use super::requests::RequestMetrics;
 use super::storage::StorageMetrics;
 use crate::clock;
 use crate::runtime::blocking;
+use crate::sync::Mutex;
 use crate::types::RateSample;
 
 /// The interval at which buffered observations are moved into the histogram buckets and the scrape

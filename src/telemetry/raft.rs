@@ -1,11 +1,11 @@
 //! Metrics of consensus.
 
 use metrics::{Counter, Gauge};
-use parking_lot::Mutex;
 
 use super::NodeMetrics;
 use super::catalogue::raft as c;
 use super::registry::Registry;
+use crate::sync::Mutex;
 use crate::types::NodeId;
 
 /// The handles of the Raft metrics, which are set at every scrape.

@@ -10,9 +10,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use crate::clock;
+use crate::sync::Mutex;
 use crate::types::{RATE_STEP_SECONDS, RATE_STEPS_MAX, RateSample};
 
 /// Four buckets for each power of two of microseconds.

@@ -7,11 +7,10 @@
 use std::fmt::Arguments;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use super::spans::{Span, Spans, export};
 use crate::clock;
 use crate::runtime::Tasks;
+use crate::sync::Mutex;
 use crate::types::RequestName;
 
 /// The maximum number of lines per second. When everything is slow, a few lines are enough to show

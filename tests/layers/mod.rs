@@ -33,6 +33,7 @@ const LAYERS: &[(u8, &[&str])] = &[
             "platform",
             "runtime",
             "sha256",
+            "sync",
             "wait",
         ],
     ),
@@ -50,8 +51,11 @@ const BELOW: &[(&str, &str)] = &[
     ("access", "machine"),
     ("auth", "net"),
     ("clock", "wait"),
+    ("entropy", "sync"),
     ("failpoint", "types"),
     ("runtime", "failpoint"),
+    ("sync", "budget"),
+    ("sync", "runtime"),
 ];
 
 /// The file that re-exports released names from the higher module to which they have moved.

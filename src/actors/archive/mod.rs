@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use tokio::time::{Instant, sleep};
 
@@ -34,6 +33,7 @@ use crate::clock::wall_ms;
 use crate::config::{ArchiveConfig, ArchiveUrl};
 use crate::runtime::blocking;
 use crate::storage::archive::{Archive, Bucket, TimelineMark};
+use crate::sync::Mutex;
 use crate::telemetry::NodeMetrics;
 use crate::types::archive::{ArchiveStatus, Point};
 

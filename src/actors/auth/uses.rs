@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::view::AuthView;
 use crate::actors::raft::RaftHandle;
 use crate::clock;
+use crate::sync::Mutex;
 use crate::types::{AccessOperation, Operation};
 
 /// How long uses are collected, so that many access keys share one command.

@@ -13,8 +13,6 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-
 use super::catalog::Catalog;
 use super::lineage::{self, Backup, Lineage, Store};
 use super::target::check_directory;
@@ -25,6 +23,7 @@ use crate::config::BackupConfig;
 use crate::entropy;
 use crate::storage::contents::read_node_registry;
 use crate::storage::snapshot::{SnapshotHeader, SnapshotReader};
+use crate::sync::{MappedMutexGuard, Mutex, MutexGuard};
 
 const SUFFIX: &str = ".snap";
 const SEALED_SUFFIX: &str = ".sealed";

@@ -26,7 +26,6 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
@@ -42,6 +41,7 @@ use crate::auth::ClusterKey;
 use crate::clock::wall;
 use crate::config::BackupConfig;
 use crate::runtime::blocking;
+use crate::sync::Mutex;
 use crate::telemetry::NodeMetrics;
 use crate::types::StoreRegistry;
 use crate::types::member_health::ForeignBackups;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::actors::snapshot::PreseedProgress;
 use crate::clock;
 use crate::rpc::peer::SeedPhase;
+use crate::sync::Mutex;
 use crate::types::{JoinId, JoinPhase, JoinRecord, JoinStatus};
 
 /// The window over which the transfer rate is measured.
@@ -72,7 +72,7 @@ impl JoinTransfers {
         status
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<JoinId, Transfer>> {
+    fn lock(&self) -> crate::sync::MutexGuard<'_, BTreeMap<JoinId, Transfer>> {
         self.transfers.lock()
     }
 }

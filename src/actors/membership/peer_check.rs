@@ -19,12 +19,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::actors::raft::RaftMembers;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::Lane;
+use crate::sync::Mutex;
 use crate::types::NodeId;
 
 /// How long a verdict is cached. A joining node soon becomes known, and a removed one stays

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, TryFutureExt as _};
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +24,7 @@ use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::runtime::start_blocking;
 use crate::storage::state::Export;
 use crate::storage::{SnapshotFile, StorageError};
+use crate::sync::Mutex;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece, StreamRead};
 use crate::types::{LogId, RequestError};
 

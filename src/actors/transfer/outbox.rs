@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::file;
@@ -17,6 +16,7 @@ use crate::rpc::peer::{PeerCallError, PeerConnection, PeerRefusal, SnapshotName,
 use crate::runtime::blocking;
 use crate::storage::state::Export;
 use crate::storage::{SnapshotFile, SnapshotHeader, StateStore, StorageError};
+use crate::sync::Mutex;
 use crate::types::snapshot_stream::{StreamCursor, StreamPiece};
 use crate::types::{NodeId, Vote};
 

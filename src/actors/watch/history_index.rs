@@ -12,10 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::storage::StorageError;
 use crate::storage::state::View;
+use crate::sync::Mutex;
 use crate::types::{Event, KeyRange, Revision};
 
 /// The maximum size of the index.

@@ -6,7 +6,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
@@ -20,6 +19,7 @@ use super::advice::reword;
 use super::sources::FlagValues;
 use crate::cli::log_output::LogOutput;
 use crate::cli::logging::parse_filter;
+use crate::sync::Mutex;
 use crate::telemetry::count_dropped_log_line;
 
 /// The keys of every line.

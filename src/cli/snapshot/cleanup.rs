@@ -7,12 +7,11 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, process, thread};
 
-use parking_lot::Mutex;
-
 use crate::cli::failure::CommandError;
 use crate::cli::signals::{Signals, terminate_by};
 use crate::cli::terminal::Terminal;
 use crate::entropy;
+use crate::sync::Mutex;
 
 /// The command keeps creating files during the removal, which is repeated this often.
 const PASSES: usize = 10;

@@ -21,9 +21,10 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
+
+use crate::sync::{Mutex, MutexGuard};
 
 /// Maximum number of unauthenticated connections per listener. A handshake takes a few round trips,
 /// so this is enough for a thousand new connections a second.

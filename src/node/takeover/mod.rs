@@ -41,7 +41,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +70,7 @@ use crate::storage::directory::takeover::{Takeover, begin_without_files, is_unus
 use crate::storage::environment::disk_space;
 use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError, durable_file};
+use crate::sync::Mutex;
 use crate::types::takeover::{ElectionStep, Invitation, Rank, Report};
 use crate::types::{ClusterId, LogId, NodeId};
 

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use super::Lane;
 use super::calls::PeerConnection;
 use super::dialer::{Occupant, PeerDialer};
 use super::lane_link::LaneLink;
+use crate::sync::Mutex;
 use crate::types::NodeId;
 
 /// The addresses at which each node may be, the latest first.

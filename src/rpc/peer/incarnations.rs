@@ -16,10 +16,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::rpc::transport::Refusal;
+use crate::sync::Mutex;
 use crate::types::{Claim, ClaimOrder, NodeId, NodeRegistry, StartClaim};
 
 /// The known incarnations and claims. Clones share them.

@@ -15,7 +15,6 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -24,6 +23,7 @@ use super::backoff::Backoff;
 use super::dialer::{Link, PeerDialer, in_flight_max};
 use super::round_trip::RoundTrip;
 use crate::entropy;
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::NodeId;
 
 /// The result of a connection attempt. It is `None` while the attempt is in progress.

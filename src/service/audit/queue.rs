@@ -6,11 +6,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, mem};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-
 use super::AuditRecord;
 use crate::clock;
 use crate::runtime::{Tasks, panic_point};
+use crate::sync::{Condvar, Mutex, MutexGuard};
 use crate::telemetry::NodeMetrics;
 
 /// The maximum number of lines in a queue, and the maximum total size of their targets.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::options::LogOptions;
@@ -26,6 +25,7 @@ use super::write::{Outcome, Pending, QueuedWrite, Waiter, Write};
 use crate::clock;
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::{FatalSink, StorageError};
+use crate::sync::{Condvar, Mutex, MutexGuard};
 
 /// The cap on the estimated write time. A longer write was a stall, and does not predict the next
 /// one.

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
-
 use super::log_core::LogCore;
 use super::options::LogOptions;
 use super::rebuild;
@@ -15,6 +13,7 @@ use crate::consensus::vote_to_openraft;
 use crate::storage::directory::format;
 use crate::storage::names::DATABASE;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
+use crate::sync::Mutex;
 use crate::types::LogId;
 
 /// An open log, shared by its handles and readers. Dropping the last of them stops the threads.

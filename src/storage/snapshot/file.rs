@@ -11,8 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::Mutex;
-
 use super::chunk::{Chunk, Chunks, Record};
 use super::embedded;
 use super::format::DIGEST_BYTES;
@@ -24,6 +22,7 @@ use crate::storage::{StorageError, durable_file};
 
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
+use crate::sync::Mutex;
 use crate::types::ClusterId;
 
 /// The size of the read buffer.

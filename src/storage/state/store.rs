@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::changes::compaction::count_step;
@@ -33,6 +32,7 @@ use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks, budget, reserve};
+use crate::sync::Mutex;
 use crate::types::{
     AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, PeerAddress, StateHash,
     StoreRegistry,

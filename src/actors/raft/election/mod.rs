@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::timings::{Silence, Timings};
 use super::engine::{Engine, quorum_heard_at};
 use crate::clock::monotonic;
 use crate::config::RaftConfig;
+use crate::sync::Mutex;
 use crate::types::{NodeId, Vote};
 
 /// This node's election state, including when it last heard from its leader.

@@ -9,7 +9,6 @@ mod install;
 mod retention;
 mod upkeep;
 
-use parking_lot::Mutex;
 use std::sync::Arc;
 
 use super::engine::{Engine, NodeDescription};
@@ -21,6 +20,7 @@ use crate::consensus::vote_from_openraft;
 use crate::rpc::peer::{Lane, PeerConnection};
 use crate::storage::StorageError;
 use crate::storage::state::StateStore;
+use crate::sync::Mutex;
 use crate::types::{LogId, NodeId, RequestError, Vote};
 
 /// The consensus interface for snapshot transfers between nodes.

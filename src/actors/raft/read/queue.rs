@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
 use crate::net::gather;
+use crate::sync::Mutex;
 use crate::types::{LogId, RequestError};
 
 /// How long a round may delay the next one.

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use openraft::raft::AppendEntriesRequest;
-use parking_lot::Mutex;
 
 use super::pacing::Urgency;
 use super::window::Window;
 use crate::consensus::{RaftLogId, RaftVote, TypeConfig, log_id_to_openraft};
 use crate::rpc::peer::AppendResponse;
+use crate::sync::Mutex;
 use crate::types::NodeId;
 
 /// The acknowledgements of all followers.

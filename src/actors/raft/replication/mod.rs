@@ -19,7 +19,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use openraft::raft;
-use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockWriteGuard};
 
 pub(super) use self::acknowledged::AllAcknowledged;
@@ -31,6 +30,7 @@ use crate::consensus::{
     TypeConfig, entry_to_openraft, log_id_to_openraft, vote_from_openraft, vote_to_openraft,
 };
 use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
+use crate::sync::Mutex;
 use crate::types::NodeId;
 
 /// This node's replication state, as a leader or a follower.

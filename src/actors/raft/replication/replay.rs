@@ -11,12 +11,12 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Replication;
 use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
 use crate::storage::budget::entries_growth;
+use crate::sync::Mutex;
 use crate::types::entry_commands::commands_of;
 use crate::types::{LogCommand, LogEntry, LogEntryPayload};
 

@@ -1,9 +1,9 @@
 //! A queue whose consumer takes everything that arrives together.
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::net::gather;
+use crate::sync::Mutex;
 
 pub(super) struct BatchQueue<T> {
     /// `None` once the queue is closed.

@@ -17,12 +17,12 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::rpc::sizes::WireSize as _;
 use crate::runtime::Tasks;
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::{ClientId, RequestError, RequestName};
 
 /// The size from which a write counts as large. Smaller ones are cheap to repeat.

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
@@ -17,6 +16,7 @@ use crate::machine::{self, ApplyLimits, Effort};
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::storage::{StateStore, StorageError};
+use crate::sync::Mutex;
 use crate::types::{LogOperation, Operation, RequestError, RequestName};
 
 /// How many results are kept for a retry, and for how long.

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
 use crate::failpoint::{Fault, planted};
 use crate::storage::budget::{self, is_near};
+use crate::sync::Mutex;
 use crate::types::etcd_records::Alarm;
 use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
 use crate::types::space::{SpaceCause, SpaceLimit, SpaceReport, SpaceReports};

@@ -14,7 +14,6 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
 };
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::patient::Patient;
@@ -22,6 +21,7 @@ use super::proxy;
 use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsClient, configure_socket};
 use crate::storage::archive::OBJECT_BYTES_MAX;
+use crate::sync::Mutex;
 
 /// How long the server may send nothing before a request fails.
 const SILENCE_MAX: Duration = Duration::from_secs(10);

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+
+use crate::sync::Mutex;
 
 /// How long one request is retried. S3 accepts its signature for 15 minutes.
 const RETRY_MAX: Duration = Duration::from_secs(600);

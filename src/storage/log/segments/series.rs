@@ -5,8 +5,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
 use super::control::{Control, ControlFiles};
 use super::file::{BlockContent, BlockIo, Layout, remove_all, with_descriptor};
 use super::index::{Extent, Index};
@@ -20,6 +18,7 @@ use crate::storage::log::entry_layout;
 use crate::storage::log::record::{Item, take_item};
 use crate::storage::log::recovered::{LostRecord, Recovered};
 use crate::storage::{StorageError, durable_file};
+use crate::sync::Mutex;
 use crate::types::LogId;
 
 /// The most segments that wait for reuse. A new segment is written twice, first with fillers.

@@ -220,7 +220,7 @@ impl CompactedCopy {
     fn catch_up<'a>(
         &mut self,
         core: &'a StateCore,
-    ) -> Result<parking_lot::MutexGuard<'a, FlushState>, DefragmentError> {
+    ) -> Result<crate::sync::MutexGuard<'a, FlushState>, DefragmentError> {
         for round in 1.. {
             let mut flushing = core.flushing();
             let missed = flushing.missed.replace(MissedFlushes::default()).unwrap_or_default();

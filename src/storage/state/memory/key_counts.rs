@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
+use crate::sync::Mutex;
 use crate::types::KeyRange;
 use crate::types::limits::KEY_BYTES_MAX;
 

@@ -22,7 +22,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::session_delta::SessionDelta;
 use crate::machine::Change;
@@ -31,6 +30,7 @@ use crate::storage::layout::leases::{LeaseKey, LeaseRecord, encode_leased_key};
 use crate::storage::layout::members::MemberRecord;
 use crate::storage::layout::signatures::encode_signature;
 use crate::storage::layout::version::LiveVersion;
+use crate::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::types::{ClientId, LeaseId, NodeId, Revision, SignatureKey, StoreRegistry, VersionMeta};
 
 /// A high estimate of the memory that a record takes in addition to its key and value.

@@ -19,13 +19,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-
 use super::leases::LeaseTable;
 use super::signatures::SignatureTable;
 use crate::budget::Budget;
 use crate::machine::{Recorded, ResponseBytes, SessionTotals, due_ms};
 use crate::storage::layout::sessions::{ResponseRecord, ResponseSlot, SessionRecord};
+use crate::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::types::{ClientId, Principal};
 
 /// Every client's session.

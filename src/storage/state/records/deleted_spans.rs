@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use crate::storage::state::memory::key_counts::AFTER_ALL;
+use crate::sync::Mutex;
 use crate::types::KeyRange;
 
 /// The maximum number of spans. Beyond it all are evicted, and scans find the useful ones again.

@@ -8,7 +8,7 @@
 //! Apply must never wait for the flusher's thread, which may not be scheduled for milliseconds when
 //! the processors are busy.
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use crate::sync::{Condvar, Mutex, MutexGuard};
 
 /// Synchronizes the flusher with entry boundaries. `T` is what the flusher takes at a boundary.
 #[derive(Debug)]

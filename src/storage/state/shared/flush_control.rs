@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-
 use crate::clock;
+use crate::sync::{Condvar, Mutex, MutexGuard};
 
 /// What the flusher should do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

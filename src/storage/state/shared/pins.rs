@@ -7,9 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use crate::clock::monotonic;
+use crate::sync::Mutex;
 
 /// How long a pin holds without being renewed.
 const HOLD_MAX: Duration = Duration::from_secs(30);

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
-
 use crate::storage::log::LogReader;
+use crate::sync::{Condvar, Mutex};
 
 /// The scrub's stop signal and its log.
 #[derive(Debug, Default)]

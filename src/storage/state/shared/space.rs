@@ -8,8 +8,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::{fs, io};
 
-use parking_lot::Mutex;
-
 use super::history_count::HistoryCount;
 use super::state_core::StateCore;
 use super::stats::stats;
@@ -21,6 +19,7 @@ use crate::storage::names::{
     ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, INCOMING, LOG, REFUSED, REFUSED_ROTATED, RESERVE,
     SNAPSHOTS, STATE,
 };
+use crate::sync::Mutex;
 
 /// The last measurement.
 #[derive(Debug, Default)]

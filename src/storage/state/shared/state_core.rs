@@ -13,7 +13,6 @@ mod publish;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::entry_barrier::{EntryBarrier, EntryGuard};
@@ -34,6 +33,7 @@ use crate::storage::state::read::view::View;
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
+use crate::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::types::{AccessTables, LogId, StoreRegistry};
 
 /// An exact import accumulates this many times as much for each flush. Its keys are unordered, so

@@ -16,8 +16,6 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
-
 use crate::entropy;
 use crate::failpoint::crash_point;
 use crate::storage::StorageError;
@@ -34,6 +32,7 @@ use crate::storage::state::records::tables::{TableReader, Tables};
 use crate::storage::state::shared::pins::HistoryPin;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::storage::state::shared::stats::pages_bytes;
+use crate::sync::Mutex;
 use crate::types::Revision;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 

@@ -35,10 +35,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use crate::clock::monotonic;
 use crate::failpoint::{Fault, planted};
+use crate::sync::Mutex;
 
 /// The interval between two ticks of the clock.
 pub(super) const TICK: Duration = Duration::from_millis(100);
