@@ -15,6 +15,8 @@ pub use crash_point::{
     DIVERGE_VARIABLE, HOLD_VARIABLE, LONG_DELAYS_VARIABLE, VARIABLE as CRASH_POINT_VARIABLE,
     crash_point, diverges_on, stretched,
 };
+#[cfg(test)]
+pub(crate) use planted::PLANTED_HERE;
 pub(crate) use planted::{Fault, planted};
 pub use small_disk::SMALL_DISK_VARIABLE;
 pub(crate) use small_disk::small_disk;

@@ -1,7 +1,7 @@
 //! Fixed bugs that can be reintroduced on purpose, to show that the torture tests and the
 //! simulation would find each one.
 //!
-//! They exist only in builds with the feature `planted-faults`. `CHAINFIRE_PLANTED_FAULT` selects
+//! Besides unit tests, only builds with the feature `planted-faults` have them. `CHAINFIRE_PLANTED_FAULT` selects
 //! the active one, and by default none is active. Releases do not have the feature, so [`planted`]
 //! is `false` at compile time and the code is removed. CI checks that a release build does not
 //! contain the variable's name.
@@ -43,11 +43,13 @@ pub(crate) enum Fault {
     SilentWatch,
     /// A joining node becomes a learner without a snapshot.
     UnseededLearner,
+    /// A watch gets a revision again if it takes it while the hub still dispatches it.
+    RevisionDeliveredTwice,
 }
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::StaleReadIndex,
         Self::FollowerVoteSuffices,
         Self::DroppedJournalTail,
@@ -64,6 +66,7 @@ impl Fault {
         Self::AbsentDiskIgnored,
         Self::SilentWatch,
         Self::UnseededLearner,
+        Self::RevisionDeliveredTwice,
     ];
 
     fn name(self) -> &'static str {
@@ -84,6 +87,7 @@ impl Fault {
             Self::AbsentDiskIgnored => "absent-disk-ignored",
             Self::SilentWatch => "silent-watch",
             Self::UnseededLearner => "unseeded-learner",
+            Self::RevisionDeliveredTwice => "revision-delivered-twice",
         }
     }
 
@@ -95,22 +99,32 @@ impl Fault {
     }
 }
 
-/// Returns whether a fault is active.
-#[cfg(feature = "planted-faults")]
-pub(crate) fn planted(fault: Fault) -> bool {
-    static PLANTED: std::sync::OnceLock<Option<Fault>> = std::sync::OnceLock::new();
-    let planted = PLANTED.get_or_init(|| {
-        let name = std::env::var("CHAINFIRE_PLANTED_FAULT").ok()?;
-        Some(Fault::named(&name))
-    });
-    *planted == Some(fault)
+#[cfg(test)]
+thread_local! {
+    /// The fault that a unit test has planted for its own thread.
+    pub(crate) static PLANTED_HERE: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
 }
 
-/// Always false without the feature.
+/// Returns whether a fault is active.
+#[inline]
+pub(crate) fn planted(fault: Fault) -> bool {
+    #[cfg(test)]
+    if PLANTED_HERE.get() == Some(fault) {
+        return true;
+    }
+    selected() == Some(fault)
+}
+
+#[cfg(feature = "planted-faults")]
+fn selected() -> Option<Fault> {
+    static PLANTED: std::sync::OnceLock<Option<Fault>> = std::sync::OnceLock::new();
+    *PLANTED.get_or_init(|| Some(Fault::named(&std::env::var("CHAINFIRE_PLANTED_FAULT").ok()?)))
+}
+
 #[cfg(not(feature = "planted-faults"))]
 #[inline(always)]
-pub(crate) const fn planted(_: Fault) -> bool {
-    false
+const fn selected() -> Option<Fault> {
+    None
 }
 
 #[cfg(all(test, feature = "planted-faults"))]

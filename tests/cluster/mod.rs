@@ -27,6 +27,7 @@ mod etcd_range_stream;
 mod etcd_shared_watches;
 mod etcd_sizes;
 mod etcd_streams;
+mod etcd_watch_order;
 mod failover;
 mod files;
 mod floods;

@@ -9,7 +9,8 @@
 //! # Invariants
 //! - The hub dispatches each revision once, in order. A watch is marked with a revision before
 //!   `seen` advances to it. Both happen under one lock, as does the end of catching up, so no event
-//!   is missed or delivered twice.
+//!   is missed. A watch accepts each revision once, because its caller takes revisions without that
+//!   lock.
 //! - The hub does not wait for a staged delete. Before it passes one, the watches of that range fall
 //!   back to the history, where they wait until the hub sees the delete finished.
 //! - Without watches the hub reads nothing, so it adds no cost to a put.
@@ -19,7 +20,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::history_index::HistoryIndex;
@@ -30,6 +30,7 @@ use super::recent::{REVISION_BYTES_MAX, RecentEvents, RevisionEvents, bytes_of};
 use crate::machine::StateView as _;
 use crate::storage::StorageError;
 use crate::storage::state::View;
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::{CreateWatch, Event, Revision, StagedDelete, WatchEnd};
 
 /// How many bytes of events the hub reads at a time.
@@ -46,6 +47,8 @@ struct HubInner {
     state: Mutex<HubState>,
     fault: watch::Sender<Option<StreamFault>>,
     first_added: Notify,
+    /// Notified when a feed has advanced `seen`.
+    fed: Notify,
     history: HistoryIndex,
 }
 
@@ -131,6 +134,17 @@ impl WatchHub {
         self.state().seen
     }
 
+    /// Waits until a main revision was dispatched to the watches.
+    pub(crate) async fn wait_until_seen(&self, revision: u64) {
+        loop {
+            let fed = self.inner.fed.notified();
+            if self.seen() >= revision {
+                return;
+            }
+            fed.await;
+        }
+    }
+
     /// Returns whether a watch that is not ready may be waiting for a staged delete.
     pub(crate) fn has_unfinished_deletes(&self) -> bool {
         !self.state().unfinished.is_empty()
@@ -195,18 +209,19 @@ impl WatchHub {
 
     /// Returns whether there are revisions to dispatch, or deletes to check. Without watches, it
     /// skips ahead to `settled`.
-    pub(super) fn wants(&self, revision: u64, settled: u64) -> bool {
+    pub(crate) fn wants(&self, revision: u64, settled: u64) -> bool {
         let mut state = self.state();
         if state.index.len() > 0 {
             return revision > state.seen || !state.unfinished.is_empty();
         }
         state.pass(settled);
+        self.inner.fed.notify_waiters();
         false
     }
 
     /// Dispatches the changes up to the revision of `view`, reading at most `pages_max`
     /// pages. Returns whether it got that far.
-    pub(super) fn feed(&self, view: &View, pages_max: usize) -> Result<bool, StorageError> {
+    pub(crate) fn feed(&self, view: &View, pages_max: usize) -> Result<bool, StorageError> {
         let (to, deletes) = (view.revision(), view.staged_deletes());
         let mut from = Revision::new(self.seen() + 1, 0);
         // Recently compacted history is still on disk, so a watch that is in sync does not miss it.
@@ -230,13 +245,7 @@ impl WatchHub {
                 revision.bytes += bytes_of(std::slice::from_ref(&event));
                 revision.events.push(event);
                 if revision.bytes > REVISION_BYTES_MAX {
-                    // The revision is too large to cache, so each watch reads it from the history.
-                    let mut state = self.state();
-                    state.hold_back(revision.main, deletes);
-                    // The revisions just before it may have no events yet.
-                    state.seen = state.seen.max(revision.main - 1);
-                    state.is_in_large = true;
-                    mark(&state.index, revision.main, &revision.events);
+                    self.dispatch_part(&revision, deletes);
                     (revision.is_large, revision.bytes) = (true, 0);
                     revision.events.clear();
                 }
@@ -262,7 +271,7 @@ impl WatchHub {
         }
         let mut state = self.state();
         if main <= state.seen {
-            // An abandoned feed has already dispatched it.
+            // The feed of an actor that has restarted runs on beside the new one.
             return;
         }
         state.hold_back(main, deletes);
@@ -271,6 +280,20 @@ impl WatchHub {
             state.recent.push(main, events.into());
         }
         state.pass(main);
+    }
+
+    /// Marks the watches that a part of a revision affects. The revision is too large to cache, so
+    /// each of them reads it from the history.
+    fn dispatch_part(&self, part: &OneRevision, deletes: &[StagedDelete]) {
+        let mut state = self.state();
+        if part.main <= state.seen {
+            return;
+        }
+        state.hold_back(part.main, deletes);
+        // The revisions just before it may have no events.
+        state.pass(part.main - 1);
+        state.is_in_large = true;
+        mark(&state.index, part.main, &part.events);
     }
 
     /// Passes the revision `to` of a view, and wakes the watches if a delete has finished in that view.
@@ -283,6 +306,7 @@ impl WatchHub {
         if state.unfinished.len() < before {
             state.wake_behind();
         }
+        self.inner.fed.notify_waiters();
     }
 
     /// Skips revisions that the hub can no longer read. Every watch falls back to the history,
@@ -299,7 +323,10 @@ impl WatchHub {
 impl HubState {
     /// Records that everything up to main revision `to` has been dispatched.
     fn pass(&mut self, to: u64) {
-        self.seen = self.seen.max(to);
+        if to <= self.seen {
+            return;
+        }
+        self.seen = to;
         if std::mem::take(&mut self.is_in_large) {
             self.wake_behind();
         }

@@ -10,9 +10,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use crate::failpoint::{Fault, planted};
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::{CreateWatch, KeyRange, Principal, Revision, WatchId};
 
 /// A watch that is closed stays in the ready queue, because removing it takes a scan. The queue is
@@ -55,6 +56,8 @@ struct Progress {
     position: Position,
     /// Changes before this main revision are ignored.
     start: u64,
+    /// The last main revision that touched the watch. Its caller may already have taken it.
+    last_touched: u64,
     /// Whether the watch is in the ready queue.
     is_queued: bool,
 }
@@ -107,7 +110,8 @@ impl Watch {
     pub(super) fn new(create: CreateWatch, ready: Arc<ReadyWatches>) -> Arc<Self> {
         let CreateWatch { id, range, start_revision, prev_kv, skip_puts, skip_deletes } = create;
         let position = Position::InSync(VecDeque::new());
-        let progress = Mutex::new(Progress { position, start: start_revision, is_queued: false });
+        let progress =
+            Progress { position, start: start_revision, last_touched: 0, is_queued: false };
         let slot = AtomicUsize::new(0);
         Arc::new(Self {
             id,
@@ -117,7 +121,7 @@ impl Watch {
             skip_deletes,
             slot,
             compacted_at_start: AtomicU64::new(u64::MAX),
-            progress,
+            progress: Mutex::new(progress),
             ready,
         })
     }
@@ -127,15 +131,21 @@ impl Watch {
     }
 
     /// Records that a main revision changed a key in the range. Calls must be in revision order.
+    /// Only the first call for a revision counts.
     pub(super) fn touch(self: &Arc<Self>, revision: u64) {
         let mut progress = self.progress();
-        if revision < progress.start {
+        debug_assert!(revision >= progress.last_touched, "revisions are dispatched in order");
+        let is_known = match &progress.position {
+            Position::InSync(touched) if planted(Fault::RevisionDeliveredTwice) => {
+                touched.back() == Some(&revision)
+            }
+            _ => revision == progress.last_touched,
+        };
+        if is_known || revision < progress.start {
             return;
         }
+        progress.last_touched = revision;
         if let Position::InSync(touched) = &mut progress.position {
-            if touched.back() == Some(&revision) {
-                return;
-            }
             touched.push_back(revision);
             if touched.len() > TOUCHED_MAX {
                 let first = touched.front().copied().unwrap_or(revision);

@@ -267,8 +267,8 @@ impl WatchStream {
                 self.refuse(reason_of(reason)).await
             }
             Ok(Some(WatchUpdate::Created { revision, .. })) => {
-                let created_at = revision;
-                self.watches.insert(id, WatchState { created_at, ..state });
+                let from = if state.from == 0 { revision + 1 } else { state.from };
+                self.watches.insert(id, WatchState { from, created_at: revision, ..state });
                 let header = self.api.header(revision);
                 let (watch_id, created) = (id, true);
                 self.outbox
@@ -325,11 +325,13 @@ impl WatchStream {
             Ok(response) => response,
             Err(error) => return self.outbox.end(self.api.watcher_failure(error)).await,
         };
-        for Delivery { update, also_to } in updates {
+        let mut updates = updates.into_iter();
+        while let Some(Delivery { update, also_to }) = updates.next() {
             match update {
                 WatchUpdate::Events { id, events, .. } => {
                     let ids = std::iter::once(id).chain(also_to);
-                    self.send_events(ids, EncodedEvents::new(events), progress_revision).await?;
+                    let reached = progress_revision.filter(|_| updates.len() == 0);
+                    self.send_events(ids, EncodedEvents::new(events), reached).await?;
                 }
                 WatchUpdate::Ended { id, reason } => {
                     self.on_ended(id.cast_signed(), reason).await?;

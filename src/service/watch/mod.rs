@@ -7,6 +7,7 @@
 //! - Each watch receives every change to its keys that passes its filters, once and in revision
 //!   order. A revision that does not fit into one update continues in the watch's next update,
 //!   unless the caller asks for whole revisions.
+//! - Progress is computed together with the updates that it follows, and never kept across a wait.
 //! - Read permission is checked again before each update, and after every change to users or roles,
 //!   even one that happens while the caller is not waiting.
 //! - A response has a bounded size, however large the previous values are. It holds at least one
@@ -17,13 +18,15 @@
 
 mod delivery;
 mod events;
+#[cfg(test)]
+mod interleavings;
 mod reading;
 mod whole_revisions;
 
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
@@ -37,7 +40,7 @@ use super::limits::{
 use super::session::Session;
 use crate::access::Action;
 use crate::actors::AuthView;
-use crate::actors::watch::{ReadyWatches, Watch};
+use crate::actors::watch::{ReadyWatches, Watch, WatchHub};
 use crate::machine;
 use crate::rpc::api::{WatchRequest, WatchResponse};
 use crate::types::import::IN_PROGRESS;
@@ -62,8 +65,10 @@ pub struct Watcher {
     /// The access view against which the watches were last checked. The one waiting call holds this
     /// lock.
     waiting: Mutex<watch::Receiver<Arc<AuthView>>>,
-    /// Whether the waiting call must return at once with a progress report.
+    /// Whether the waiting call must return as soon as it can report progress.
     report_requested: AtomicBool,
+    /// The store's revision at the last request for a report. No earlier progress is reported.
+    progress_min: AtomicU64,
     ends_on: EndsOn,
     /// How many revisions automatic compaction keeps. If `None`, a watch never skips a compaction.
     kept_revisions: Option<u64>,
@@ -89,6 +94,17 @@ impl Watches {
     fn is_active(&self, watch: &Arc<Watch>) -> bool {
         self.by_id.get(&watch.id).is_some_and(|known| Arc::ptr_eq(known, watch))
     }
+
+    /// Returns the main revision up to which every watch has received every change, or `None` while
+    /// events are pending.
+    fn progress(&self, hub: &WatchHub, ready: &ReadyWatches) -> Option<u64> {
+        // The order matters. Every watch that a seen revision affects is ready or waits for a delete,
+        // and one that stops waiting becomes ready.
+        let seen = hub.seen();
+        let waits =
+            hub.has_unfinished_deletes() && self.by_id.values().any(|it| it.behind().is_some());
+        (!waits && ready.is_empty()).then_some(seen)
+    }
 }
 
 impl Session {
@@ -102,6 +118,7 @@ impl Session {
             watches: Mutex::default(),
             waiting: Mutex::new(auth_views),
             report_requested: AtomicBool::new(false),
+            progress_min: AtomicU64::new(0),
             ends_on: EndsOn::AnyFault,
             kept_revisions: None,
             opened: Instant::now(),
@@ -224,9 +241,13 @@ impl Watcher {
         }
     }
 
-    /// Makes the waiting call return at once, with the progress of the watches.
+    /// Makes the waiting call return as soon as the watches have reached the store's revision.
     pub fn report(&self) {
-        self.report_requested.store(true, Ordering::Relaxed);
+        // Repeated requests must not keep moving the goal of a node that lags.
+        if !self.report_requested.load(Ordering::Acquire) {
+            self.progress_min.store(self.backend().raft.applied_revision(), Ordering::Relaxed);
+            self.report_requested.store(true, Ordering::Release);
+        }
         self.ready.notify.notify_one();
     }
 
@@ -276,18 +297,6 @@ impl Watcher {
         watch.is_some()
     }
 
-    /// Returns the main revision up to which every watch has received every change, or `None` while
-    /// events are pending.
-    fn progress(&self, watches: &Watches) -> Option<u64> {
-        // The order matters. Every watch that a seen revision affects is ready or waits for a delete,
-        // and one that stops waiting becomes ready.
-        let hub = &self.backend().watches;
-        let seen = hub.seen();
-        let waits =
-            hub.has_unfinished_deletes() && watches.by_id.values().any(|it| it.behind().is_some());
-        (!waits && self.ready.is_empty()).then_some(seen)
-    }
-
     /// Returns about `bytes_max` of pending updates, and waits up to `wait` for some.
     ///
     /// # Errors
@@ -316,6 +325,7 @@ impl Watcher {
         self.session.catch_up(true, deadline).await?;
         let (mut key_expired, mut has_expired) = (pin!(self.session.key_expired()), false);
         let mut fault = pin!(Arc::clone(self.backend()).wait_for_fault(self.ends_on, self.opened));
+        let (hub, mut is_late) = (&self.backend().watches, false);
         loop {
             let mut watches = self.watches.lock().await;
             if auth_views.has_changed().unwrap_or(false) {
@@ -330,23 +340,29 @@ impl Watcher {
                 }
             }
             let updates = self.take(&mut watches, bytes_max).await?;
+            let is_requested = self.report_requested.load(Ordering::Acquire);
+            let progress_min = self.progress_min.load(Ordering::Relaxed);
             // Read this under the lock, so that no watch is added or cancelled in between.
-            let progress_revision = self.progress(&watches);
+            let reached = watches.progress(hub, &self.ready);
             drop(watches);
-            if !updates.is_empty() || self.report_requested.swap(false, Ordering::Relaxed) {
+            let progress_revision = reached.filter(|it| *it >= progress_min);
+            let is_report = is_requested && progress_revision.is_some() && updates.is_empty();
+            if is_report {
+                self.report_requested.store(false, Ordering::Release);
+            }
+            if is_report || is_late || !updates.is_empty() {
                 return Ok(Deliveries { updates, progress_revision });
             }
             tokio::select! {
                 () = self.ready.notify.notified() => {}
+                () = hub.wait_until_seen(progress_min), if reached != progress_revision => {}
                 Ok(()) = auth_views.changed() => auth_views.mark_changed(),
                 () = &mut key_expired, if !has_expired => {
                     has_expired = true;
                     auth_views.mark_changed();
                 }
                 fault = &mut fault => return Err(fault.into()),
-                () = sleep_until(deadline) => {
-                    return Ok(Deliveries { updates, progress_revision });
-                }
+                () = sleep_until(deadline) => is_late = true,
             }
         }
     }
