@@ -7,7 +7,7 @@
 //! - A watch gets a new ID each time it is created on a node, so that updates still in flight for
 //!   the old ID are ignored.
 //! - A progress notification advances only the watches that were established when its poll was
-//!   sent.
+//!   sent. It never advances a stalled watch, whose events are dropped.
 //! - A failed call may have lost updates. Every watch is then recreated from its last position.
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -323,7 +323,8 @@ impl WatchStream {
         let next_poll = self.polls + 1;
         let Some(entry) = self.watches.get_mut(&id) else { return };
         entry.position.created(revision);
-        entry.since_poll = Some(next_poll);
+        // The response to a poll may have overtaken this one, and stalled the watch.
+        entry.since_poll = (!entry.is_stalled).then_some(next_poll);
         if let Some(started) = entry.started.take() {
             // If the caller is gone, its closed queue reveals that later.
             let _ = started.send(Ok(revision));
@@ -450,5 +451,46 @@ async fn response_of(call: &mut Option<PendingCall>) -> Result<WatchResponse, Ca
     match call {
         Some(call) => call.await,
         None => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::watch::queue::queue;
+    use crate::types::{KeyRange, KeyValue, WatchEvent};
+
+    /// An update that fills the queue of the watch with ID 1.
+    fn large_update(mod_revision: u64) -> WatchUpdate {
+        let (key, value) = ("key".into(), vec![0; 4 << 20].into());
+        let kv = KeyValue { key, value, create_revision: 2, mod_revision, version: 1, lease: 0 };
+        let events = vec![WatchEvent { is_delete: false, kv, prev_kv: None }];
+        WatchUpdate::Events { id: 1, events, is_part: false }
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_stalls_before_its_creation_is_confirmed_misses_no_event() {
+        let unused = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoints = [unused.local_addr().unwrap().to_string()];
+        let client = Client::builder().endpoints(endpoints).follow_leader(false);
+        let mut stream = WatchStream::new(client.build().unwrap(), mpsc::unbounded_channel().1);
+        let ((writer, mut reader), (started, mut outcome)) = (queue(), oneshot::channel());
+        let create = CreateWatch { start_revision: 2, ..CreateWatch::new(0, KeyRange::all()) };
+        stream.add(NewWatch { create, reports: true, writer, started });
+        stream.next_change().unwrap();
+
+        // The response to a poll overtakes that to the creation.
+        stream.polls += 1;
+        let updates = vec![large_update(2)];
+        stream.handle_poll(WatchResponse { updates, progress_revision: None });
+        stream.apply_updates(vec![WatchUpdate::Created { id: 1, revision: 9 }]);
+        assert_eq!(outcome.try_recv().unwrap().unwrap(), 9);
+        stream.polls += 1;
+        let updates = vec![large_update(3)];
+        stream.handle_poll(WatchResponse { updates, progress_revision: Some(9) });
+
+        assert_eq!(reader.read().await.unwrap().unwrap().0.revision, 2);
+        stream.check_readers();
+        assert_eq!(stream.next_change().unwrap().create[0].start_revision, 3);
     }
 }
