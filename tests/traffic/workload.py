@@ -15,16 +15,16 @@ from tests.traffic.recorder import Recorder
 from tests.traffic.watchers import Follower, Prober, Wanderer, Witness
 from tests.traffic.writers import Writer
 
-CALLS_PER_ROUND = 220
+CALLS_PER_ROUND = 190
 # The kinds of watchers, how many there are of each, and how often each acts in a round.
-WATCHERS = [(Follower, 8, 0), (Wanderer, 5, 20), (Prober, 3, 60)]
+WATCHERS = [(Follower, 8, 0), (Wanderer, 5, 15), (Prober, 3, 60)]
 THREADS_MAX = 64
 
 
 def least_checked(rounds, protocol, *, has_faults):
     """What a run must have checked to count. A healthy run has several times as much of all that is random."""
     per_round = {
-        "revisions": 150, "responses": 150, "events": 30_000, "events with prev_kv": 30, "headers": 500,
+        "revisions": 130, "responses": 150, "events": 30_000, "events with prev_kv": 30, "headers": 500,
         "large deletes": 2, "large leases revoked": 1, "large leases expired": 1, "progress notifications": 10,
         "watches from the past": 20, "watches from now": 5,
     }

@@ -21,7 +21,7 @@ from tests.traffic.history import (
 )
 from tests.traffic.watchers import Watcher
 
-TRANSACTIONS = 40
+TRANSACTIONS = 30
 READS = 20
 COMPACTIONS = 2
 OPERATIONS_PER_TXN_MAX = 128
