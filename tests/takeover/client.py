@@ -24,22 +24,26 @@ OPTIONS = [
 
 
 class Client:
-    def __init__(self, address, tls=(), timeout_s=30):
+    def __init__(self, address, tls=(), timeout_s=30, port=2379):
         """`tls` has the files of the CA, the private key and the certificate."""
         self.metadata, self.timeout_s = [], timeout_s
         if tls:
             credentials = grpc.ssl_channel_credentials(*(Path(it).read_bytes() for it in tls))
             # As for kubeadm's API servers, which reach any member under this name.
             name = ("grpc.ssl_target_name_override", "localhost")
-            self.channel = grpc.secure_channel(f"{address}:2379", credentials, [*OPTIONS, name])
+            self.channel = grpc.secure_channel(f"{address}:{port}", credentials, [*OPTIONS, name])
         else:
-            self.channel = grpc.insecure_channel(f"{address}:2379", OPTIONS)
+            self.channel = grpc.insecure_channel(f"{address}:{port}", OPTIONS)
 
     def call(self, method, **request):
-        path, sent, received = METHODS[method]
+        return wire.decode(METHODS[method][2], self.send(method, **request))
+
+    def send(self, method, **request):
+        """Return the encoded response."""
+        path, sent, _ = METHODS[method]
         options = {"timeout": self.timeout_s, "metadata": self.metadata, "wait_for_ready": True}
         try:
-            return wire.decode(received, self.channel.unary_unary(path)(wire.encode(sent, request), **options))
+            return self.channel.unary_unary(path)(wire.encode(sent, request), **options)
         except grpc.RpcError as error:
             raise CheckError(f"{method}: {error.details()}") from None
 

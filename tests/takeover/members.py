@@ -53,10 +53,9 @@ def commands_for(name, printed):
 class WayBack:
     """Saves the snapshot for etcd, and runs the printed commands."""
 
-    def __init__(self, cluster, member):
-        command = [cluster.chainfire, "--endpoints", f"{member.address}:2380", "--credentials", member.data / "root-credentials.toml"]
+    def __init__(self, cluster, member, authentication="--no-auth"):
         self.cluster = cluster
-        self.printed = run(*command, "snapshot", "save", "for etcd.db", "--format=etcd", "--no-auth", "--read-only", "--force")
+        self.printed = cluster.tool(member, "snapshot", "save", "for etcd.db", "--format=etcd", authentication, "--read-only", "--force")
         self.absent = [it for it in cluster.members if it.program != cluster.ours or not it.server.is_running()]
 
     def restore(self, member):
@@ -80,6 +79,13 @@ class EtcdCluster(Cluster):
             member.use_tls(member.name)
             member.flags |= METRICS | {"client_cert_auth": "true"}
         return self.members
+
+    def tool(self, member, *arguments):
+        """Run the `chainfire` command as root against a member."""
+        flags = ["--endpoints", f"{member.address}:2380", "--credentials", member.data / "root-credentials.toml"]
+        if member.peer_url.startswith("https"):
+            flags += ["--tls-ca=ca.crt", f"--tls-cert={member.name}.crt", f"--tls-key={member.name}.key"]
+        return run(self.chainfire, *flags, *arguments)
 
     def replace(self, member, stop=signal.SIGTERM, program=None, **changes):
         member.server.stop(stop)
@@ -112,4 +118,4 @@ class EtcdCluster(Cluster):
     def dry_run(self, member, **changes):
         flags = etcd.arguments(member.flags | changes)
         flags += ["--trust-network"] if member.trusts_network else []
-        return subprocess.run(member.host.command(self.ours, "--check", *flags), capture_output=True, text=True, check=False)
+        return subprocess.run(member.host.command("env", *member.environment, self.ours, "--check", *flags), capture_output=True, text=True, check=False)

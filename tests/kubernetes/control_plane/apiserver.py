@@ -40,8 +40,8 @@ class ApiServer:
         self.per_thread = threading.local()
         self.server = Server(directory / f"apiserver-{port}.log")
 
-    def start(self, endpoints: Sequence[str]) -> None:
-        """Start the server, in place of the running one if there is one."""
+    def start(self, endpoints: Sequence[str], **changes: object) -> None:
+        """Start the server, in place of the running one if there is one. `changes` replace flags."""
         self.server.stop()
         self.per_thread = threading.local()
         tokens = self.directory / f"tokens-{self.port}.csv"
@@ -65,6 +65,7 @@ class ApiServer:
             "service-account-signing-key-file": self.pki / "sa.key",
             "service-cluster-ip-range": "10.96.0.0/12",
         }
+        flags |= {name.replace("_", "-"): value for name, value in changes.items()}
         command = ["kube-apiserver", *(f"--{name}={value}" for name, value in flags.items())]
         self.server.start(command, directory=self.directory)
         self.server.wait_ready(lambda: self.status_of("GET", "/readyz") == 200)
