@@ -2,6 +2,7 @@
 
 import copy
 import functools
+import itertools
 import os
 import shutil
 from pathlib import Path
@@ -81,7 +82,7 @@ class Site:
 class AgedCluster(members.EtcdCluster):
     def __init__(self, site):
         super().__init__(site.ours)
-        self.site, self.etcd, self.seeds = site, self.program, iter(range(SEED + 1, SEED + 100))
+        self.site, self.etcd, self.seeds = site, self.program, itertools.count(SEED + 1)
         self.spare = site.member(self, "spare")
 
     def kill(self):
@@ -139,9 +140,9 @@ class AgedCluster(members.EtcdCluster):
         if (key := self.members[0].data / "cluster-key.toml").exists():
             shutil.copy(key, ".")
 
-    def write_more(self, member):
+    def write_more(self, member, seed=None):
         """Make more changes of every kind. Return the revision of the last."""
-        past = Past(root_of(member), next(self.seeds), KEYS, VALUE_BYTES)
+        past = Past(root_of(member), seed or next(self.seeds), KEYS, VALUE_BYTES)
         past.go_on()
         return past.revision
 

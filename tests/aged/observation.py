@@ -4,7 +4,7 @@ import copy
 import dataclasses
 import itertools
 
-from tests.aged.past import PASSWORDS
+from tests.aged.past import LARGE_DELETE_KEYS, PASSWORDS
 from tests.aged.records import (
     CompactedError,
     current_revision,
@@ -51,6 +51,14 @@ class Observation:
 
     def bumped(self, amount):
         return dataclasses.replace(self, revision=self.revision + amount).without_history()
+
+    def with_large_deletes_sorted(self):
+        """As in etcd. In Chainfire, a key that is put again during a large delete comes earlier in it (ADR 0015)."""
+        events = []
+        for _, group in itertools.groupby(self.events, key=lambda it: it.revision):
+            group = list(group)
+            events += sorted(group) if len(group) >= LARGE_DELETE_KEYS and all(it.is_delete for it in group) else group
+        return dataclasses.replace(self, events=events)
 
     def values(self):
         """What a copy with new revisions keeps of each key."""

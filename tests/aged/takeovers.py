@@ -1,5 +1,6 @@
 """From etcd to Chainfire in place, and back. See docs/operations/takeover.md."""
 
+import itertools
 import shutil
 import signal
 
@@ -94,9 +95,9 @@ def same_past(cluster):
     aged = cluster.start_aged(cluster.etcd)
     cluster.etcdctl(cluster.members[0], "snapshot", "save", "etcd.db")
     spare = cluster.restore("etcd.db", etcdutl=True)
-    for seed in (1, 2, 3):
+    for seed in itertools.islice(cluster.seeds, 3):
         for member in (cluster.members[0], spare):
-            cluster.seeds = iter([seed])
-            cluster.write_more(member)
-        expect_same(observe(root_of(spare)), observe(root_of(cluster.members[0])), f"Chainfire and etcd after seed {seed}")
+            cluster.write_more(member, seed)
+        found = observe(root_of(spare)).with_large_deletes_sorted()
+        expect_same(found, observe(root_of(cluster.members[0])), f"Chainfire and etcd after seed {seed}")
     return aged.summary()
