@@ -68,7 +68,7 @@ class ControlPlane:
                 new[f"{namespace}/{draw.choice(('configmaps', 'secrets'))}/object-{len(new)}"] = draw.choice(OBJECT_BYTES)
             self.write_objects("POST", new, draw)
             objects |= new
-            api.create(widgets, f"widget-{era}", spec={"era": era})
+            api.create(widgets, f"widget-{era}", apiVersion=f"{workload.CUSTOM_GROUP}/v1", kind="Widget", spec={"era": era})
             self.change(objects, era, draw)
             wait_for("a compaction", lambda: clients[0].call("Compact", revision=current_revision(clients[0]), physical=True))
         for client in clients:
