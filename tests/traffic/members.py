@@ -28,7 +28,7 @@ class Members:
         self.nodes = [Node(name, directory) for name in "abc"]
         if is_chainfire(program):
             config = Path(directory, "config.toml")
-            config.write_text(f"worker_threads = {workers}\n[etcd_api]\nprogress_interval_ms = {PROGRESS_INTERVAL_MS}\n")
+            config.write_text(f"worker_threads = {workers}\netcd_api.progress_interval_ms = {PROGRESS_INTERVAL_MS}\n")
             peers = ",".join(f"{node.name}={node.peer}" for node in self.nodes)
             flags = ["--initial-cluster", peers, "--config", config, "--insecure-no-auth"]
             self.commands = {node: node.serve_command(program, flags) for node in self.nodes}

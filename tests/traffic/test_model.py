@@ -104,13 +104,16 @@ COMPACT_AT_3, COMPACT_AT_5 = [(Compact(3), Reply(5))], [(Compact(5), Reply(5))]
 PAST_READ = (Get(Keys(b"a"), revision=2), Reply(5, (Result(1, (A2.pair,)),)))
 STALE = Reply(3, (Result(2, (A3.pair,), True),))
 A7 = Event(False, Pair(b"a", b"3", 7, 7, 1, 0))
+BB7 = Event(False, Pair(b"bb", b"5", 7, 7, 1, 0))
+PUT_BB, BB_IS_DELETED = (Put(b"bb", b"5"), UNKNOWN), [*REVISIONS, (BB7,), (deleted(BB7.pair, 8),)]
 
 CORRECT = {
     "the plain history": verdict(),
     "a backlog in one response": verdict(stream(events(B2, A2, A3, C4), progress(4), progress(4, WHOLE_STREAM))),
     "fragments": verdict(stream(Response(1, None, END, plain(B2), True), events(A2), fragments=True)),
     "a header past other keys' events": verdict(stream(events(B2, header=4), keys=Keys(b"b"))),
-    "filters": verdict(stream(events(A5, B5, C6), no_puts=True), stream(events(C4), progress(6), start=4, no_deletes=True)),
+    "no puts": verdict(stream(events(A5, B5, C6), no_puts=True)),
+    "no deletes": verdict(stream(events(C4), progress(6), start=4, no_deletes=True)),
     "any order within a delete": verdict(stream(events(B5, A5), start=5)),
     "a watch from now": verdict(stream(events(C4), start=0, header=3, time=2)),
     "previous pairs": verdict(stream(with_previous(A3), start=3, prev_kv=True)),
@@ -125,9 +128,7 @@ CORRECT = {
     "a revocation": verdict(later=[(Revoke(LEASE), Reply(6))]),
     # Both deletes explain revision 5, and only the wider one explains revision 8.
     "two unknown deletes with one effect": verdict(
-        delete=UNKNOWN,
-        later=[(Delete(Keys(b"a", b"b!")), UNKNOWN), (Put(b"bb", b"5"), UNKNOWN)],
-        witnessed=[*REVISIONS, (Event(False, BB := Pair(b"bb", b"5", 7, 7, 1, 0)),), (deleted(BB, 8),)],
+        delete=UNKNOWN, later=[(Delete(Keys(b"a", b"b!")), UNKNOWN), PUT_BB], witnessed=BB_IS_DELETED
     ),
 }
 
@@ -144,6 +145,7 @@ FALSIFIED = {
         "two writes at one revision": verdict(attach=Reply(3, (Result(),))),
         "a write that failed and was applied": verdict(put=Failure(Cause.NOT_APPLIED)),
         "an unknown write that was applied twice": verdict(put=UNKNOWN, witnessed=[*REVISIONS, (A7,)]),
+        "an unknown delete that was applied twice": verdict(delete=UNKNOWN, later=[PUT_BB], witnessed=BB_IS_DELETED),
         "half of an unknown delete": verdict(delete=UNKNOWN, witnessed=[*REVISIONS[:3], (A5,), (C6,)]),
         "a revision without events": verdict(witnessed=[*REVISIONS[:4], (A7,)]),
         "a lease that expires early": early_expiry(),
@@ -174,15 +176,17 @@ FALSIFIED = {
         "another key": verdict(stream(events(B2, A2), keys=Keys(b"b"))),
         "a filtered event": verdict(stream(events(C4), no_puts=True)),
         "an event before the start": verdict(stream(events(A3, C4), start=4)),
-        "an event before the creation": verdict(stream(events(A3, C4), start=0, header=3)),
         "a wrong value": verdict(stream(events(C4._replace(pair=C4.pair._replace(value=b"9"))), start=4)),
     },
     Rule.PREVIOUS: {
-        "a missing pair": verdict(stream(events(A3), start=3, prev_kv=True)),
-        "a missing pair at the compact revision": verdict(stream(events(A3), start=3, prev_kv=True), later=[(Compact(2), Reply(5))]),
+        "a missing pair": verdict(stream(events(B2, A2), events(A3), prev_kv=True)),
+        "a missing pair of the compact revision": verdict(
+            stream(events(B2, A2), events(A3), prev_kv=True), later=[(Compact(2), Reply(5))]
+        ),
         "an unrequested pair": verdict(stream(with_previous(A3), start=3)),
         "a wrong pair": verdict(stream(with_previous(A3._replace(previous=B2.pair)), start=3, prev_kv=True)),
     },
+    Rule.FIRST_PREVIOUS: {"a missing first pair": verdict(stream(events(A3), start=3, prev_kv=True))},
     Rule.BOOKMARKABLE: {
         "a notification before events": verdict(stream(progress(2), events(B2, A2))),
         "a response before events": verdict(stream(RequestProgress(), progress(2, WHOLE_STREAM))),
@@ -196,7 +200,10 @@ FALSIFIED = {
         "a notification below the start": verdict(stream(progress(3), start=5)),
         "a notification below the creation": verdict(stream(progress(3), start=0, header=4)),
     },
-    Rule.CURRENT: {"a watch that begins in the past": verdict(stream(start=0, header=2, time=2))},
+    Rule.CURRENT: {
+        "a watch that begins in the past": verdict(stream(start=0, header=2, time=2)),
+        "an event before the creation": verdict(stream(events(A3, C4), start=0, header=3)),
+    },
     Rule.RESUMABLE: {
         "no compaction": verdict(stream(compacted(3))),
         "a start at the compact revision": verdict(stream(compacted(5), start=5), later=COMPACT_AT_5),

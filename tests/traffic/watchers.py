@@ -165,7 +165,7 @@ class Follower(Watcher):
 
     def __init__(self, recorder, rng):
         watch = Watch(prefix(b"t/"), notify=rng.random() < 0.5)
-        super().__init__(recorder, rng, [watch] * rng.randint(1, 2), trusts_headers=True)
+        super().__init__(recorder, rng, [watch] * rng.choice((1, 1, 1, 2)), trusts_headers=True)
 
 
 class Prober(Watcher):

@@ -4,7 +4,6 @@ import contextlib
 import random
 import threading
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
-from functools import partial
 
 from tests.harness.checks import expect
 from tests.harness.waiting import wait_for
@@ -49,12 +48,16 @@ def record(protocol, members, seed, rounds, *, has_faults):
             watchers = [threads.submit(witness.run, 0, 0)]
             for kind, count, actions in WATCHERS:
                 pace = CALLS_PER_ROUND / max(actions, 1)
-                watchers += [threads.submit(kind(recorder, new_rng()).run, actions * rounds, pace) for _ in range(count)]
+                for _ in range(count):
+                    watchers.append(threads.submit(kind(recorder, new_rng()).run, actions * rounds, pace))
             for number in range(rounds):
-                fault = FAULTS[number % len(FAULTS)](members, rng) if has_faults else None
+                # Consecutive seeds continue through the list of faults.
+                select = FAULTS[((seed - 1) * rounds + number) % len(FAULTS)]
+                fault = select(members, rng) if has_faults else None
                 play_round(threads, recorder, new_rng, fault)
                 members.check_alive()
-            wait_for("the leases to expire", lambda: not read(recorder, rng, Get(keys.LEASED, limit=1)).results[0].count)
+            leased = Get(keys.LEASED, limit=1)
+            wait_for("the leases to expire", lambda: not read(recorder, rng, leased).results[0].count)
             recorder.writes_ended.set()
             join(watchers)
             finish(recorder, rng, witness)
@@ -67,8 +70,8 @@ def record(protocol, members, seed, rounds, *, has_faults):
 def play_round(threads, recorder, new_rng, fault):
     deleting, rng = threading.Event(), new_rng()
     work = [Writer.transact] * 3 + [Writer.read, Writer.compact, Writer.abandon_lease, Writer.write_large_values]
-    writers = [threads.submit(it, Writer(recorder, new_rng())) for it in work]
-    writers.append(threads.submit(partial(Writer(recorder, new_rng()).delete_in_bulk, deleting.set)))
+    writers = [threads.submit(it, Writer(recorder, new_rng(), deleting)) for it in [*work, Writer.delete_in_bulk]]
+    # If that writer fails, nobody may wait for it.
     writers[-1].add_done_callback(lambda _: deleting.set())
     if fault:
         # The fault meets the staged deletes at a random step.

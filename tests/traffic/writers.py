@@ -23,7 +23,9 @@ from tests.traffic.watchers import Watcher
 
 TRANSACTIONS = 30
 READS = 20
-COMPACTIONS = 2
+# The pauses between the requests of a client add up to half of this.
+REQUESTS_SPREAD_S = 2.4
+COMPACTION_DELAYS_MAX_S = (0.1, 1.0)
 OPERATIONS_PER_TXN_MAX = 128
 LARGE_VALUE_BYTES = 100_000
 LEASE_KEYS = 1152
@@ -39,16 +41,28 @@ def put(key, lease=0, *, size=0, prev_kv=False):
 
 
 class Writer:
-    def __init__(self, recorder, rng):
-        self.recorder, self.rng = recorder, rng
+    """`deleting` is set when the large deletes of the round begin. The other work is arranged around that moment."""
+
+    def __init__(self, recorder, rng, deleting):
+        self.recorder, self.rng, self.deleting = recorder, rng, deleting
 
     def insist(self, new_request):
         return self.recorder.insist(new_request, self.rng)
 
+    def _repeat(self, new_request, count):
+        for number in range(count):
+            if number == count // 2:
+                self.deleting.wait()
+            self.recorder.pause(self.rng.uniform(0, REQUESTS_SPREAD_S / count))
+            self.insist(new_request)
+
+    def _replay(self, *watches):
+        watches = [watch._replace(notify=True) for watch in watches]
+        with contextlib.closing(Watcher(self.recorder, self.rng, watches)) as watcher:
+            watcher.catch_up(self.recorder.revision)
+
     def transact(self):
-        for _ in range(TRANSACTIONS):
-            self.recorder.pause(self.rng.uniform(0, 0.08))
-            self.insist(self._transaction)
+        self._repeat(self._transaction, TRANSACTIONS)
 
     def _transaction(self):
         rng = self.rng
@@ -80,20 +94,21 @@ class Writer:
             options = rng.choice(({}, {"revision": past}, {"serializable": True}))
             return Get(ranges, limit=rng.choice((1, 50, 200)), **options)
 
-        for _ in range(READS):
-            recorder.pause(rng.uniform(0, 0.16))
-            self.insist(request)
+        self._repeat(request, READS)
 
     def compact(self):
+        """After each compaction, one watch starts just below it and one exactly at it."""
         recorder, rng = self.recorder, self.rng
-        for _ in range(COMPACTIONS):
-            recorder.pause(rng.uniform(0.3, 1.2))
+        self.deleting.wait()
+        for delay_max_s in COMPACTION_DELAYS_MAX_S:
+            recorder.pause(rng.uniform(0, delay_max_s))
             revision = min(recorder.revision - rng.choice((0, 0, 5, 30)), *recorder.holds.copy().values())
-            if revision > recorder.compacted:
+            if revision > max(recorder.compacted, 1):
                 self.insist(lambda revision=revision: Compact(revision))
                 recorder.compacted = revision
+                self._replay(Watch(prefix(b"q/"), revision - 1), Watch(prefix(b"t/"), revision, prev_kv=True))
 
-    def delete_in_bulk(self, on_deleting):
+    def delete_in_bulk(self):
         """Two overlapping deletes and the revocation of a lease, all large and all at once."""
         rng = self.rng
         self._fill(keys.BULK)
@@ -108,7 +123,7 @@ class Writer:
 
         requests = [lambda: delete(ranges[0]), lambda: delete(ranges[1]), lambda: Revoke(lease)]
         rng.shuffle(requests)
-        on_deleting()
+        self.deleting.set()
         in_parallel(self.insist, requests)
 
     def abandon_lease(self):
@@ -136,15 +151,12 @@ class Writer:
         return all(isinstance(outcome, Reply) for outcome in outcomes)
 
     def write_large_values(self):
-        """Then replays them: a backlog of several responses, which ends with a revision that needs fragments."""
-        recorder = self.recorder
-        before = recorder.holds[self] = recorder.revision
+        """Then replays them, in a backlog of several responses, and their delete, which needs fragments."""
+        recorder, start = self.recorder, self.recorder.revision + 1
         for key in keys.LARGE:
             self.insist(lambda key=key: put(key, size=LARGE_VALUE_BYTES))
-        for watch in (Watch(prefix(b"v/")), Watch(prefix(b"v/"), no_puts=True, prev_kv=True, fragments=True)):
-            if watch.no_puts:
-                self.insist(lambda: Delete(prefix(b"v/")))
-            watches = [watch._replace(start=before + 1, notify=True)]
-            with contextlib.closing(Watcher(recorder, self.rng, watches)) as watcher:
-                watcher.catch_up(recorder.revision)
+        self._replay(Watch(prefix(b"v/"), start))
+        before = recorder.holds[self] = recorder.revision
+        self.insist(lambda: Delete(prefix(b"v/")))
+        self._replay(Watch(prefix(b"v/"), before + 1, prev_kv=True, fragments=True))
         del recorder.holds[self]

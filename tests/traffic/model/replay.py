@@ -65,6 +65,10 @@ def count_large_deletes(changes, verdict):
     verdict.checked["large deletes"] += sum(it.event.is_delete for it in changes.values()) > STAGED_ABOVE_KEYS
 
 
+def pairs_of(changes):
+    return {change.event.pair for change in changes.values()}
+
+
 class Gaps:
     def __init__(self, history, timeline, writes, verdict):
         self.timeline, self.verdict = timeline, verdict
@@ -89,12 +93,13 @@ class Gaps:
         """Returns the changes of the store's next revision, or None."""
         revision = store.revision + 1
         pairs, time = self.pairs.get(revision, set()), self.seen_at.get(revision, 0)
-        attached = {it.lease for pair in itertools.islice(pairs, 1) for it in store.pairs(Keys(pair.key), store.revision)}
+        # The end of a lease deletes only its own keys, so any one event names the lease.
+        attached = {it.lease for it in store.pairs(Keys(min(pairs).key), store.revision)} if pairs else set()
         leases = attached & (self.timeline.expirable(time) | self.timeline.revocable(time))
         requests = {call: call.request for call in self.unknown if call.started < time}
         requests |= {lease: Revoke(lease) for lease in leases}
         effects = {candidate: store.evaluate(it, store.revision)[1] for candidate, it in requests.items()}
-        effects = {it: changes for it, changes in effects.items() if {c.event.pair for c in changes.values()} == pairs}
+        effects = {it: changes for it, changes in effects.items() if pairs_of(changes) == pairs}
         self.candidates[revision] = list(effects)
         if not self._assign(revision, set()):
             sample = f"{len(pairs)} events, such as {min(pairs, default=None)!r:.200}"

@@ -76,7 +76,7 @@ class WatchCheck:
         self.first = None
         # The revision of the latest event, its changes that are still unsent, and the operation that was reached.
         self.revision, self.unsent, self.operation = 0, {}, 0
-        self.skipped_revisions = set()
+        self.skipped_revisions, self.has_had_events = set(), False
 
     def report(self, rule, description):
         self.verdict.report(rule, f"{self.stream}, watch {self.create.id}: {description}; {self.watch}")
@@ -124,6 +124,10 @@ class WatchCheck:
 
     def _on_events(self, response):
         compacted = self.timeline.compacted_at_most(response.time)
+        earliest = response.events[0].pair.mod_revision
+        if not self.watch.start and earliest <= self.revision < self.first:
+            self.report(Rule.CURRENT, f"revision {earliest} arrived, after a creation at {self.revision}")
+            self.first, self.revision = earliest, earliest - 1
         for revision, events in itertools.groupby(response.events, lambda event: event.pair.mod_revision):
             if revision > self.revision:
                 self._advance(revision)
@@ -131,6 +135,7 @@ class WatchCheck:
             problems = dict(filter(None, (self._on_event(event, revision, compacted) for event in events)))
             for rule, description in problems.items():
                 self.report(rule, f"in revision {revision}, {description}")
+        self.has_had_events |= not response.is_part
         self.verdict.checked["events"] += len(response.events)
         self.verdict.checked["events with prev_kv"] += len(response.events) * self.watch.prev_kv
         self.verdict.checked["fragments"] += response.is_part
@@ -168,7 +173,8 @@ class WatchCheck:
         self.operation = change.operation
         previous = expected.previous if self.watch.prev_kv else None
         if event.previous != previous and (event.previous or revision > compacted):
-            return Rule.PREVIOUS, f"{key} has the previous pair {event.previous!r:.150}, expected {previous!r:.150}"
+            rule = Rule.PREVIOUS if event.previous or self.has_had_events else Rule.FIRST_PREVIOUS
+            return rule, f"{key} has the previous pair {event.previous!r:.150}, expected {previous!r:.150}"
         return None
 
     def _check_header(self, header, rule_if_ahead, rule_if_behind=Rule.HEADER_BEHIND):
