@@ -10,13 +10,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from benches.compare.etcd_api import settle
-from benches.compare.measure import attempt, compact, connections, measure, run_load, say, together, tool
+from benches.compare.measure import attempt, compact, connections, run_load, say, together, tool
 from benches.compare.servers import Chainfire, CompareError, Etcd, Node
+from tests.harness.node import access_key
 from tests.harness.process import die_with_parent, environment
 from tests.harness.waiting import wait_for
 
 JOIN_TIMEOUT_S = 600
 LEAVE_TIMEOUT_S = 60
+SEED = 1
+# Of the keys that the load generators write.
+KEY_PREFIX = b"bench/"
 # How often memory is looked at, and etcd asked whether its learner can be promoted by now.
 LOOK_EVERY_S = 0.1
 
@@ -37,16 +41,28 @@ def joins(arguments, directory, tools):
 
 
 def fill(arguments, cluster):
-    say(f"{cluster.system}: storing {arguments.total} keys")
-    options = [*load_options(arguments, cluster, clients=256), "--total", arguments.total]
-    if errors := measure(cluster, ["load"], options)["errors"]:
-        raise CompareError(f"{cluster.system}: {errors} keys were not stored")
+    """Both systems get the same past. Its keys are those that the writers overwrite later."""
+    # They need grpcio, which the other benchmarks that import this module do not install.
+    from tests.aged.past import Past
+    from tests.takeover.client import Client
+
+    def key_of(number):
+        return b"%s%0*d" % (KEY_PREFIX, arguments.key_size - len(KEY_PREFIX), number)
+
+    say(f"{cluster.system}: storing and aging {arguments.total} keys")
+    node, is_ours = cluster.nodes[0], cluster.system == "chainfire"
+    host, port = (node.etcd if is_ours else node.client).split(":")
+    client = Client(host, timeout_s=JOIN_TIMEOUT_S, port=port)
+    with client.channel:
+        if is_ours:
+            wait_for("a login", lambda: client.log_in(*access_key(cluster.credentials)))
+        Past(client, SEED, arguments.total, arguments.value_size, key_of).write()
     return {"system": cluster.system, "backups": [], "idle": [], "joins": []}
 
 
-def load_options(arguments, system, clients=None):
+def load_options(arguments, system):
     return [
-        "--clients", clients or arguments.clients[0], "--conns", connections(arguments, system),
+        "--clients", arguments.clients[0], "--conns", connections(arguments, system),
         "--key-size", arguments.key_size, "--value-size", arguments.value_size,
     ]
 
