@@ -1,7 +1,7 @@
 //! An exact import: every pair keeps its revisions, version and lease, and every user its password.
 //!
 //! ```text
-//!   check -> begin -> leases -> pairs -> deleted keys -> users -> compare -> changes -> finish
+//!   check -> begin -> leases -> deleted keys -> pairs -> users -> compare -> changes -> finish
 //! ```
 //!
 //! The store serves no other client from `begin` to `finish`, so a failed import never looks
@@ -26,7 +26,7 @@ use super::{access, fit, source, writers};
 use crate::etcd::database::read::Accounts;
 use crate::machine::RequestRules;
 use crate::types::KeyRange;
-use crate::types::import::KeyChange;
+use crate::types::import::{CLOSED, KeyChange};
 use changes::CheckedWriter;
 pub(super) use plan::{Inexact, Plan, Store};
 use writer::Writer;
@@ -123,6 +123,19 @@ async fn load(
 ) -> Result<(), ImportError> {
     let contents = &saved.contents;
     writer.grant(job, &contents.leases).await?;
+    if plan.has_deleted {
+        // etcd may have compacted the revisions at which they were deleted, so they get the earliest
+        // possible one. A watch may start at the last revision, and must not find them there.
+        let mod_revision = writer.next.main + u64::from(writer.next.sub == CLOSED);
+        writer.advance(job, mod_revision).await?;
+        let mut pages = job.client.range(KeyRange::all()).keys_only().pages();
+        while let Some(page) = pages.next().await? {
+            let keys = page.kvs.into_iter().map(|pair| pair.key);
+            for key in keys.filter(|key| !contents.keys.contains_key(&key_digest(key))) {
+                writer.push(job, KeyChange { key, mod_revision, ..KeyChange::default() }).await?;
+            }
+        }
+    }
     let mut progress = job.operator.progress("keys imported", Some(plan.pairs));
     let mut records = saved.records(plan.records);
     while let Some(record) = records.next().await? {
@@ -135,18 +148,6 @@ async fn load(
     writer.advance(job, contents.revision).await?;
     progress.set(job.summary.imported);
     progress.finish();
-    if plan.has_deleted {
-        // etcd may have compacted the revisions at which they were deleted.
-        let mut pages = job.client.range(KeyRange::all()).keys_only().pages();
-        while let Some(page) = pages.next().await? {
-            let keys = page.kvs.into_iter().map(|pair| pair.key);
-            for key in keys.filter(|key| !contents.keys.contains_key(&key_digest(key))) {
-                let mod_revision = contents.revision;
-                writer.push(job, KeyChange { key, mod_revision, ..KeyChange::default() }).await?;
-            }
-        }
-        writer.flush(job).await?;
-    }
     if plan.is_repeated {
         let mut expired = job.client.leases().list().await?;
         expired.retain(|id| !contents.leases.contains_key(id));
