@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange};
-use chainfire::wait::eventually;
+use chainfire::wait::{WAIT_MAX, eventually, wait_for};
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::harness::{
-    Cluster, FailpointHolds, Node, STABLE_LEADER, chainfire, put_concurrently, root_credentials,
+    Cluster, FailpointHolds, Node, chainfire, put_concurrently, root_credentials, sleep_for,
 };
 use crate::cluster::join::{metric, put_all};
 
@@ -22,9 +22,39 @@ const MIB: u64 = 1 << 20;
 
 fn start(config: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.set_config(&format!("{config}{STABLE_LEADER}")));
+    cluster.nodes.iter_mut().for_each(|node| node.set_config(config));
     cluster.start_all();
     cluster
+}
+
+/// Runs `work` while the leadership moves every second, and at least once.
+async fn under_changing_leaders<T>(cluster: &Cluster, work: impl Future<Output = T>) -> T {
+    let client = cluster.client();
+    let move_leader = async || {
+        eventually("the leadership moves", async || client.cluster().move_leader(None).await.ok())
+            .await;
+    };
+    let keep_moving = async {
+        loop {
+            sleep_for(Duration::from_secs(1)).await;
+            move_leader().await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        never = keep_moving => never,
+    };
+    move_leader().await;
+    outcome
+}
+
+/// Repeats a write until its outcome is known. It is unknown if a leader change interrupts the
+/// write, and the next leader has no space for the retry.
+async fn until_known<T, F: IntoFuture<Output = Result<T, Error>>>(
+    write: impl Fn() -> F,
+) -> Result<T, Error> {
+    let known = async || Some(write().await).filter(|it| !matches!(it, Err(Error::Unknown { .. })));
+    eventually("the outcome is known", known).await
 }
 
 fn set_disk(node: &mut Node, bytes: u64) {
@@ -41,7 +71,7 @@ fn fill_disk(node: &Node, bytes: u64, free_bytes: u64) {
 /// Puts values of 64 KiB until one is refused, and returns the error's text.
 async fn fill_store(client: &Client) -> String {
     for number in 0..400 {
-        match client.put(format!("fill/{number}"), vec![7; 64 << 10]).await {
+        match until_known(|| client.put(format!("fill/{number}"), vec![7; 64 << 10])).await {
             Ok(_) => {}
             Err(Error::Failed(Failure::NoSpace(text))) => return text,
             Err(error) => panic!("{error}"),
@@ -79,15 +109,19 @@ fn patient_client(cluster: &Cluster) -> Client {
 }
 
 /// Puts keys of 200 bytes with values of one byte, until `keys` are written or a write is refused.
-/// Returns how many were written.
+/// Returns how many exist then.
 async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
     let mut random = StdRng::seed_from_u64(1);
     for first in (0..keys).step_by(128) {
         let numbers = (first..first + 128).map(|n| if is_random { random.next_u64() } else { n });
         let puts: Vec<_> = numbers.map(|n| Step::put(format!("k/{n:0198}"), "v")).collect();
-        match client.txn(Txn::new().then(puts)).timeout(Duration::from_secs(60)).await {
+        match until_known(|| client.txn(Txn::new().then(puts.clone())).timeout(WAIT_MAX)).await {
             Ok(_) => {}
-            Err(Error::Failed(Failure::NoSpace(_))) => return first,
+            Err(Error::Failed(Failure::NoSpace(_))) => {
+                let count = client.prefix("k/").count_only().await.expect("read").count;
+                assert!([first, first + 128].contains(&count), "{count} keys after {first}");
+                return count;
+            }
             Err(error) => panic!("{error}"),
         }
     }
@@ -100,13 +134,15 @@ async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_th
     join_all([false, true].map(async |is_random| {
         let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
         let client = patient_client(&cluster);
-        let keys = put_long_keys(&client, is_random, 20_000).await;
+        let keys =
+            under_changing_leaders(&cluster, put_long_keys(&client, is_random, 20_000)).await;
         assert!((2_000..20_000).contains(&keys), "{keys} keys");
         let status =
             cluster.status_of(cluster.leader().await).await.expect("the process is running");
         assert_eq!(status.compact_revision, 0, "no compaction would have freed anything");
         let delete = client.delete_range(KeyRange::prefix("k/")).timeout(Duration::from_secs(60));
-        assert_eq!(delete.await.expect("deleted").deleted, keys);
+        let deleted = under_changing_leaders(&cluster, delete.into_future()).await;
+        assert_eq!(deleted.expect("deleted").deleted, keys);
         eventually("writes resume", async || client.put("again", "1").await.ok()).await;
         assert_eq!(put_long_keys(&client, is_random, 1_024).await, 1_024);
         cluster.wait_converged().await;
@@ -121,12 +157,16 @@ async fn writes_resume_after_deleting_long_keys_among_short_ones() {
         let cluster = start("[storage]\nquota_bytes = 3145728\n");
         let (client, mut random) = (patient_client(&cluster), StdRng::seed_from_u64(7));
         assert_eq!(put_long_keys(&client, false, 4_608).await, 4_608);
-        let refusal = loop {
-            let put = |_| Step::put(format!("long/{:0<digits$}", random.next_u64()), "v");
-            if let Err(error) = client.txn(Txn::new().then((0..128).map(put))).await {
-                break error;
+        let fill = async {
+            loop {
+                let put = |_| Step::put(format!("long/{:0<digits$}", random.next_u64()), "v");
+                let txn = Txn::new().then((0..128).map(put));
+                if let Err(error) = until_known(|| client.txn(txn.clone())).await {
+                    break error;
+                }
             }
         };
+        let refusal = under_changing_leaders(&cluster, fill).await;
         assert!(matches!(refusal, Error::Failed(Failure::NoSpace(_))), "{refusal}");
         let deleted = client.delete_range(KeyRange::prefix("long/")).await.expect("deleted");
         assert!(deleted.deleted > 0);
@@ -286,7 +326,9 @@ async fn the_commands_report_a_full_store_and_its_cause() {
             let text = String::from_utf8([output.stdout, output.stderr].concat());
             (output.status.code(), text.expect("valid UTF-8"))
         };
-        let (code, text) = run(&["import", file.to_str().expect("valid UTF-8")]);
+        let import = || run(&["import", file.to_str().expect("valid UTF-8")]);
+        let is_known = |(_, text): &(_, String)| !text.contains("outcome unknown");
+        let (code, text) = wait_for("the outcome is known", || Some(import()).filter(is_known));
         assert!(code == Some(1) && text.contains(cause), "{text}");
         let (_, text) = run(&["alarm", "list"]);
         assert!(text.contains(cause), "{text}");
