@@ -132,7 +132,7 @@ pub(crate) fn explore(
     config.stack_size = 1 << 20;
     config.failure_persistence = shuttle::FailurePersistence::None;
     let scheduler = shuttle::scheduler::RandomScheduler::new_from_seed(seed, schedules);
-    let run = || drop(shuttle::Runner::new(scheduler, config).run(scenario));
+    let run = || _ = shuttle::Runner::new(scheduler, config).run(scenario);
     IS_EXPLORING.set(true);
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
     IS_EXPLORING.set(false);

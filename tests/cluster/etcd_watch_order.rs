@@ -75,7 +75,7 @@ async fn the_events_of_a_transaction_arrive_once_on_every_stream() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn progress_follows_the_events_of_a_watch_that_is_created_as_the_idle_timer_ends() {
-    let (_cluster, clients) = start(1, "[etcd]\nprogress_interval_ms = 100").await;
+    let (_cluster, clients) = start(1, "[etcd_api]\nprogress_interval_ms = 100").await;
     let etcd = &clients[0];
     put(etcd, "k/1", 1).await.expect("put");
     let resume = async |attempt: u64| {

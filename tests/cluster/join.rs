@@ -8,7 +8,9 @@ use chainfire::storage::Joining;
 use chainfire::types::{JoinPhase, JoinStatus, JoinTarget, MemberRole};
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, FailpointHolds, Load, Node, chainfire, dump, random_bytes};
+use crate::cluster::harness::{
+    Cluster, FailpointHolds, Load, Node, chainfire, dump, is_long_run, random_bytes,
+};
 
 /// A rate limit at which a snapshot of the data of [`fill_slowly`] takes several seconds.
 const SLOW: &str = "[snapshot]\ntransfer_bytes_per_second = 1048576\n";
@@ -364,13 +366,7 @@ async fn no_join_step_starts_until_the_previous_one_has_finished() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_join_and_leave_under_load() {
-    join_and_remove(2).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes; the step `churn` runs it"]
-async fn long_run_of_joins_and_removals_under_load() {
-    join_and_remove(100).await;
+    join_and_remove(if is_long_run() { 100 } else { 2 }).await;
 }
 
 /// Joins and removes a node `rounds` times under load.

@@ -13,7 +13,7 @@ use chainfire::wait::eventually;
 #[cfg(debug_assertions)]
 use tokio::time::timeout;
 
-use crate::cluster::harness::{Cluster, FailpointHolds, Load};
+use crate::cluster::harness::{Cluster, FailpointHolds, Load, is_long_run};
 use crate::cluster::join::{check_equal, metric, put_all};
 
 /// A configuration whose log fills up quickly.
@@ -162,11 +162,8 @@ async fn fall_behind_repeatedly(writers: usize, rounds: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_falls_behind_under_load_receives_a_snapshot() {
-    fall_behind_repeatedly(16, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes; the step `churn` runs it"]
-async fn long_run_of_a_follower_that_falls_behind_and_gets_a_snapshot() {
-    fall_behind_repeatedly(64, 30).await;
+    match is_long_run() {
+        false => fall_behind_repeatedly(16, 1).await,
+        true => fall_behind_repeatedly(64, 30).await,
+    }
 }

@@ -35,8 +35,6 @@ fn report(line: &str) {
     output.flush().unwrap();
 }
 
-#[tokio::test]
-#[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let (mut log, mut watch) = open_as_is(Path::new(&directory), SMALL);
@@ -139,7 +137,12 @@ impl ChildProcess {
             }
         };
         command
-            .args(["storage_log::crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
+            .args([
+                "storage_log::crashes::a_kill_before_a_commit_loses_the_whole_batch",
+                "--exact",
+                "--include-ignored",
+                "--nocapture",
+            ])
             .env(SCENARIO, scenario)
             .env(DIRECTORY, directory)
             .stdout(Stdio::piped());
@@ -222,8 +225,12 @@ async fn assert_writable(log: &LogStore) {
     assert_eq!(indexes(&read(log, next..next + 9).await.unwrap()), [next]);
 }
 
-#[tokio::test]
+/// Every child process runs this test too, and leaves it at once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_kill_before_a_commit_loses_the_whole_batch() {
+    if std::env::var_os(SCENARIO).is_some() {
+        return as_a_child().await;
+    }
     for is_stamped in [false, true] {
         for nth in [1, 2, 5] {
             let directory = new_log(is_stamped);

@@ -98,8 +98,6 @@ fn small() -> StateOptions {
     StateOptions { flush_bytes: 8 << 10, ..eager_flush() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "run as a child process by the other tests"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let scenario = std::env::var(SCENARIO).unwrap();
@@ -203,7 +201,12 @@ impl ChildProcess {
             }
         };
         command
-            .args(["storage_state::crashes::as_a_child", "--exact", "--ignored", "--nocapture"])
+            .args([
+                "storage_state::crashes::a_compaction_resumes_after_a_kill",
+                "--exact",
+                "--include-ignored",
+                "--nocapture",
+            ])
             .env(SCENARIO, scenario)
             .env(DIRECTORY, directory)
             .env(DONOR, donor.unwrap_or(directory))
@@ -325,8 +328,12 @@ async fn a_kill_around_a_commit_leaves_a_consistent_state_and_loses_nothing_dura
     }
 }
 
-#[tokio::test]
+/// Every child process runs this test too, and leaves it at once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_compaction_resumes_after_a_kill() {
+    if std::env::var_os(SCENARIO).is_some() {
+        return as_a_child().await;
+    }
     let points = ["state.before_compaction_commit", "state.after_compaction_commit"];
     for (point, nth) in points.iter().flat_map(|point| [1, 2].map(|nth| (point, nth))) {
         let directory = tempfile::tempdir().unwrap();

@@ -229,11 +229,9 @@ impl History {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn random_histories_agree_with_a_state_in_memory() {
-    for seed in seeds(0, HISTORIES) {
-        History::new(seed, manual_flush()).run().await;
-    }
+#[test]
+fn random_histories_agree_with_a_state_in_memory() {
+    run_seeds(0, HISTORIES, |seed| History::new(seed, manual_flush()));
 }
 
 /// Nearly every delete of several keys is staged, and written in many steps.
@@ -247,22 +245,26 @@ fn staging() -> StateOptions {
     StateOptions { apply_limits, ..manual_flush() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
-    for seed in seeds(900, HISTORIES) {
-        History::new(seed, staging()).run().await;
-    }
+#[test]
+fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
+    run_seeds(900, HISTORIES, |seed| History::new(seed, staging()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn random_histories_of_prepared_writes_agree_with_a_state_in_memory() {
-    for seed in seeds(1_800, HISTORIES / 2) {
-        History { leader: Some(MemoryView::new()), ..History::new(seed, staging()) }.run().await;
-    }
+#[test]
+fn random_histories_of_prepared_writes_agree_with_a_state_in_memory() {
+    let history =
+        |seed| History { leader: Some(MemoryView::new()), ..History::new(seed, staging()) };
+    run_seeds(1_800, HISTORIES / 2, history);
 }
 
-fn seeds(first: u64, count: u64) -> std::ops::Range<u64> {
+/// Runs the histories side by side, because they mostly wait for the disk.
+fn run_seeds(first: u64, count: u64, history: fn(u64) -> History) {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
         .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
-    base_seed + first..base_seed + first + count
+    let runtime = &tokio::runtime::Runtime::new().unwrap();
+    std::thread::scope(|threads| {
+        for seed in base_seed + first..base_seed + first + count {
+            threads.spawn(move || runtime.block_on(async { history(seed).run().await }));
+        }
+    });
 }

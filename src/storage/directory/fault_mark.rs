@@ -62,25 +62,18 @@ mod tests {
     const DIRECTORY: &str = "CHAINFIRE_TEST_FAULT";
 
     #[test]
-    #[ignore = "the test below runs it, in a process that dies"]
-    fn a_process_that_dies() {
-        let directory = std::env::var_os(DIRECTORY).expect("the test names it");
-        let _mark = FaultMark::open(Path::new(&directory)).expect("a mark");
-        std::process::abort();
-    }
-
-    #[test]
     fn a_crash_by_a_fault_signal_is_marked_until_the_mark_is_cleared() {
+        // The test runs itself as the process that dies.
+        if let Some(directory) = std::env::var_os(DIRECTORY) {
+            let _mark = FaultMark::open(Path::new(&directory)).expect("a mark");
+            std::process::abort();
+        }
         let directory = tempfile::tempdir().expect("a directory");
         let mark = FaultMark::open(directory.path()).expect("a mark");
         assert!(!mark.is_set());
         drop(mark);
         let child = Command::new(std::env::current_exe().expect("this program"))
-            .args([
-                "storage::directory::fault_mark::tests::a_process_that_dies",
-                "--exact",
-                "--ignored",
-            ])
+            .args(["fault_mark::tests::a_crash_by_a_fault_signal_is_marked"])
             .env(DIRECTORY, directory.path())
             .output()
             .expect("a child");

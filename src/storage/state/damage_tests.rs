@@ -5,7 +5,7 @@
 //! of a signal, the page check that the next start would run must detect the corruption.
 //! The seed is fixed; set `CHAINFIRE_TEST_SEED` to use another one.
 
-use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::fs;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
@@ -15,7 +15,6 @@ use std::process::Command as Process;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine as _;
@@ -29,7 +28,7 @@ use crate::storage::read_ahead::tests::REQUESTS;
 use crate::storage::{DataDir, FatalSink, Identity, NoHooks, StorageError};
 use crate::types::{
     ClientId, ClusterId, Command, CompactRequest, DeleteRangeRequest, KeyRange, Operation,
-    Principal, PutRequest, RequestId, VersionMeta,
+    Principal, PutRequest, RequestId,
 };
 
 const FLIPS: usize = 300;
@@ -37,11 +36,10 @@ const SEED: u64 = 20_261_127;
 const ENTRIES: u64 = 700;
 const KEYS: u64 = 160;
 const CLIENTS: u64 = 6;
-/// The variables that give the child the corrupt directory and the intact original.
+/// The variables that give the child the corrupt directory, and the results of the intact original.
 const DAMAGED: &str = "CHAINFIRE_TEST_DAMAGED";
 const INTACT: &str = "CHAINFIRE_TEST_INTACT";
-const CHILD: &str =
-    "storage::state::damage_tests::a_corrupt_state_reads_like_the_intact_one_or_fails";
+const CHILD: &str = "storage::state::damage_tests::no_flipped_bit_of_a_state_changes_what_is_read";
 
 fn open(path: &Path) -> Result<StateStore, StorageError> {
     let identity =
@@ -105,85 +103,62 @@ async fn make(path: &Path) {
     store.shutdown();
 }
 
-type Pairs = BTreeMap<Bytes, (VersionMeta, Bytes)>;
-
-fn pairs(store: &StateStore, range: &KeyRange, at: u64) -> Result<Pairs, StorageError> {
-    let view = store.view()?;
-    let mut found = Vec::new();
+/// Returns a checksum of the pairs in a range.
+fn pairs(store: &StateStore, range: &KeyRange, at: u64) -> Result<u32, StorageError> {
+    let (view, mut checksum, mut revisions) = (store.view()?, crc32fast::Hasher::new(), Vec::new());
     view.scan(range, at, &Visits::unlimited(), &mut |key, meta| {
-        found.push((Bytes::copy_from_slice(key), *meta));
+        checksum.update(key);
+        checksum.update(&postcard::to_stdvec(meta).expect("it can be encoded"));
+        revisions.push(meta.mod_revision);
         ControlFlow::Continue(())
     })?;
-    let with_value =
-        |(key, meta): (Bytes, VersionMeta)| Ok((key, (meta, view.value(meta.mod_revision)?)));
-    found.into_iter().map(with_value).collect()
+    for revision in revisions {
+        checksum.update(&view.value(revision)?);
+    }
+    Ok(checksum.finalize())
 }
 
-/// Describes how two results differ. A corruption error does not count as a difference.
-fn differ<T: PartialEq>(
-    what: &str,
-    intact: Result<T, StorageError>,
-    damaged: Result<T, StorageError>,
-) -> Option<String> {
-    let intact = intact.expect("nothing is wrong with it");
-    match damaged {
-        Ok(damaged) if damaged == intact => None,
-        Ok(_) => Some(format!("a different result for {what}")),
-        Err(error) if error.is_damage() => None,
-        Err(error) => Some(format!("no corruption is reported by {what}: {error}")),
+/// Reads existing and absent keys and every kind of range, at current and past revisions. Returns a
+/// checksum of each result.
+fn read_everything(store: &StateStore) -> Vec<Result<u32, StorageError>> {
+    let checksum = |value: &dyn Debug| crc32fast::hash(format!("{value:?}").as_bytes());
+    let mut ranges = vec![KeyRange::all()];
+    for number in 0..KEYS {
+        ranges.extend([key(number), format!("{}-", key(number))].map(KeyRange::single));
     }
-}
-
-/// Compares reads of existing and absent keys and of every kind of range, at current and past
-/// revisions.
-fn differences(intact: &StateStore, damaged: &StateStore) -> Vec<String> {
-    let (revision, compacted) = {
-        let view = intact.view().expect("a view");
-        (view.revision(), view.compact_revision())
-    };
-    let revisions = || (compacted..=revision).step_by(71).chain([revision]);
-    let both = |read: &dyn Fn(&StateStore) -> Result<Pairs, StorageError>, what: String| {
-        differ(&what, read(intact), read(damaged))
-    };
-    let mut found = Vec::new();
-    for at in revisions() {
-        let all = KeyRange::all();
-        found.extend(both(&|store| pairs(store, &all, at), format!("all at {at}")));
-        for number in 0..KEYS {
-            for key in [key(number), format!("{}-", key(number))] {
-                let one = KeyRange::single(key.clone());
-                found.extend(both(&|store| pairs(store, &one, at), format!("{key} at {at}")));
-            }
-        }
-        for number in (0..KEYS).step_by(11) {
-            let some = KeyRange::between(key(number), key(number + 5));
-            found.extend(both(&|store| pairs(store, &some, at), format!("range {number} at {at}")));
-            let tail = KeyRange::from(key(number));
-            found.extend(both(&|store| pairs(store, &tail, at), format!("tail {number} at {at}")));
-        }
+    for number in (0..KEYS).step_by(11) {
+        ranges
+            .extend([KeyRange::between(key(number), key(number + 5)), KeyRange::from(key(number))]);
     }
-    for client in 0..CLIENTS + 1 {
-        let session = |store: &StateStore| store.view()?.session(ClientId(u128::from(client)));
-        found.extend(differ("a session", session(intact), session(damaged)));
+    let revision = store.applied().borrow().revision;
+    let mut found = vec![Ok(checksum(&(revision, store.hash_at(ENTRIES - 1))))];
+    for at in (store.compact_revision()..=revision).step_by(71).chain([revision]) {
+        found.extend(ranges.iter().map(|range| pairs(store, range, at)));
     }
-    let hash = |store: &StateStore| Ok(store.hash_at(ENTRIES - 1));
-    found.extend(differ("the hash", hash(intact), hash(damaged)));
+    let session = |client| Ok(checksum(&store.view()?.session(ClientId(u128::from(client)))?));
+    found.extend((0..=CLIENTS).map(session));
     found
 }
 
-#[tokio::test]
-#[ignore = "the sweep below runs it, in a process for each flip"]
-async fn a_corrupt_state_reads_like_the_intact_one_or_fails() {
-    let directory = |name| PathBuf::from(std::env::var_os(name).expect("the sweep names it"));
-    let intact = open(&directory(INTACT)).expect("nothing is wrong with it");
-    match open(&directory(DAMAGED)) {
-        Ok(damaged) => {
-            let differences = differences(&intact, &damaged);
-            assert!(differences.is_empty(), "{differences:?}");
-        }
+/// Runs in a process of its own for each flip, because a flip may kill it.
+fn a_corrupt_state_reads_like_the_intact_one_or_fails() {
+    let path = |name| PathBuf::from(std::env::var_os(name).expect("the sweep names it"));
+    let damaged = match open(&path(DAMAGED)) {
+        Ok(damaged) => read_everything(&damaged),
         Err(error) => {
             let is_detected = error.is_damage() || matches!(error, StorageError::Missing { .. });
-            assert!(is_detected, "{error}");
+            return assert!(is_detected, "{error}");
+        }
+    };
+    let intact = fs::read(path(INTACT)).expect("the sweep wrote it");
+    let intact: Vec<u32> = postcard::from_bytes(&intact).expect("checksums");
+    assert_eq!(damaged.len(), intact.len());
+    for (number, (damaged, intact)) in damaged.into_iter().zip(intact).enumerate() {
+        match damaged {
+            Ok(damaged) => assert_eq!(damaged, intact, "read {number} has a different result"),
+            Err(error) => {
+                assert!(error.is_damage(), "read {number} reports no corruption: {error}")
+            }
         }
     }
 }
@@ -229,12 +204,19 @@ fn page_error(path: &Path) -> Option<String> {
 
 #[tokio::test]
 async fn no_flipped_bit_of_a_state_changes_what_is_read() {
+    if std::env::var_os(DAMAGED).is_some() {
+        return a_corrupt_state_reads_like_the_intact_one_or_fails();
+    }
     let seed = std::env::var("CHAINFIRE_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or(SEED);
     println!("seed {seed}");
     let directory = tempfile::tempdir().expect("a directory");
     let intact = directory.path().join("intact");
     make(&intact).await;
+    let results = read_everything(&open(&intact).expect("nothing is wrong with it"));
+    let results = results.into_iter().map(|read| read.expect("nothing is wrong with it"));
+    let (results, results_file) = (Vec::from_iter(results), directory.path().join("results"));
+    fs::write(&results_file, postcard::to_stdvec(&results).expect("encoded")).expect("written");
     let data = intact.join("state/1/data.mdb");
     let file = PageFile::open(&data).expect("a database").expect("it is not empty");
     assert_eq!(page_error(&data), None, "nothing is wrong with it yet");
@@ -252,8 +234,8 @@ async fn no_flipped_bit_of_a_state_changes_what_is_read() {
         let damaged_data = damaged.join("state/1/data.mdb");
         flip(&damaged_data, bit);
         let child = Process::new(std::env::current_exe().expect("this program"))
-            .args([CHILD, "--exact", "--ignored", "--nocapture"])
-            .envs([(INTACT, &intact), (DAMAGED, &damaged)])
+            .args([CHILD, "--exact", "--include-ignored", "--nocapture"])
+            .envs([(INTACT, &results_file), (DAMAGED, &damaged)])
             .output()
             .expect("a child");
         let detected = page_error(&damaged_data);

@@ -30,3 +30,8 @@ pub const STABLE_LEADER: &str = "[raft]\nround_trip_max_ms = 10000\n\
 pub async fn sleep_for(time: Duration) {
     tokio::time::sleep(time).await;
 }
+
+/// Returns whether a test repeats its scenario for minutes, as the step `churn` asks.
+pub fn is_long_run() -> bool {
+    std::env::var_os("CHURN").is_some()
+}
