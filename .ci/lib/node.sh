@@ -12,8 +12,7 @@ need_binary() {
         {
             flock 9
             if [ ! -e "$CHAINFIRE_BIN" ]; then
-                # With the examples, dependencies have the features that `cargo test` gives them, so its build is reused.
-                cargo build --locked --profile test --bins --examples 9>&-
+                cargo build --locked 9>&-
                 cp "$(target_directory)/debug/chainfire" "$CHAINFIRE_BIN"
             fi
         } 9>"$CHAINFIRE_BIN.lock"

@@ -30,4 +30,4 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo +1.95 test --locked --no-fail-fast
+      - run: cargo +1.95 test --locked --no-fail-fast -- --include-ignored

@@ -31,8 +31,9 @@ def positive(text):
 
 def build(directory, profile="release"):
     """Builds the binaries of a package; next to nothing to do when they are there."""
+    package = ["--package", "chainfire"] if (directory / "tests/features").exists() else []
     subprocess.run(
-        ["cargo", "build", "--profile", profile, "--locked",
+        ["cargo", "build", "--profile", profile, "--locked", *package,
          "--manifest-path", directory / "Cargo.toml", "--target-dir", directory / "target"],
         check=True, stdout=sys.stderr)
     return directory / "target" / profile
