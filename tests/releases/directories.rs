@@ -1,6 +1,7 @@
 //! Single nodes start on their old directories, with their old key and configuration files.
 
 use chainfire::wait::wait_for;
+use serde_json::Value;
 
 use crate::releases::expected::{assert_contents, assert_password};
 use crate::releases::site::UnpackedFixture;
@@ -56,11 +57,10 @@ fn a_stopped_and_a_killed_node_of_0_3_open_and_finish_the_upgrade() {
     }
 }
 
-#[test]
-fn nodes_of_0_4_open_whether_or_not_their_last_upgrade_was_finished() {
+fn open_with_every_origin(commit: &str) {
     for origin in ["", "unfinished-", "finished-"] {
         for end in ["stopped", "killed"] {
-            let mut site = open(&format!("9422d78-{origin}{end}"));
+            let mut site = open(&format!("{commit}-{origin}{end}"));
             site.run('a', "upgrade finish");
             site.run('a', "put newest value");
             site.kill_all();
@@ -72,8 +72,34 @@ fn nodes_of_0_4_open_whether_or_not_their_last_upgrade_was_finished() {
 }
 
 #[test]
-fn a_takeover_that_0_4_began_is_completed_from_every_step() {
-    let mut site = UnpackedFixture::unpack("9422d78-takeover");
+fn nodes_of_0_4_open_whether_or_not_their_last_upgrade_was_finished() {
+    open_with_every_origin("9422d78");
+}
+
+#[test]
+fn nodes_of_0_5_open_whether_or_not_their_last_upgrade_was_finished() {
+    open_with_every_origin("07de2a6");
+}
+
+#[test]
+fn an_unfinished_upgrade_to_0_5_keeps_the_formats_of_0_4() {
+    let site = open("07de2a6-unfinished-killed");
+    let has_format = |number| {
+        site.read("a/FORMAT").starts_with(format!("chainfire data format {number} ").as_bytes())
+    };
+    assert!(has_format(2));
+    site.run('a', "upgrade finish");
+    wait_for("the newest format", || has_format(3).then_some(()));
+}
+
+#[test]
+fn a_restored_and_defragmented_node_of_0_5_opens_with_its_rotated_key() {
+    let _site = open("07de2a6-maintained");
+    assert_password('a');
+}
+
+fn complete_takeover_from_every_step(fixture: &str) {
+    let mut site = UnpackedFixture::unpack(fixture);
     let steps = Vec::from_iter(std::fs::read_dir(site.path("steps")).expect("listed").flatten());
     assert_eq!(steps.len(), 8);
     for step in steps {
@@ -87,15 +113,34 @@ fn a_takeover_that_0_4_began_is_completed_from_every_step() {
     }
 }
 
-/// A staged delete is a large delete that is written to disk in steps. The node was killed between
-/// two of them.
 #[test]
-fn a_staged_delete_of_0_2_is_completed() {
-    let site = open("9167f3d-staged");
+fn a_takeover_that_0_4_began_is_completed_from_every_step() {
+    complete_takeover_from_every_step("9422d78-takeover");
+}
+
+#[test]
+fn a_takeover_that_0_5_began_is_completed_from_every_step() {
+    complete_takeover_from_every_step("07de2a6-takeover");
+}
+
+/// A staged delete is a large delete that is written to disk in steps. The node was killed between
+/// two of them. Returns the number of keys in its range once it has finished.
+fn complete_staged_delete(fixture: &str) -> Value {
+    let site = open(fixture);
     // Compaction is refused while a delete is staged.
     let compact = format!("compact {}", site.run('a', "get new")["revision"]);
     let attempt =
         || site.attempt('a', crate::releases::site::ROOT, &compact).status.success().then_some(());
     wait_for("the delete", attempt);
-    assert_eq!(site.run('a', "get staged/ --prefix")["count"], 0);
+    site.run('a', "get staged/ --prefix")["count"].take()
+}
+
+#[test]
+fn a_staged_delete_of_0_2_is_completed() {
+    assert_eq!(complete_staged_delete("9167f3d-staged"), 0);
+}
+
+#[test]
+fn the_staged_deletes_of_a_transaction_of_0_5_are_completed_around_a_new_key() {
+    assert_eq!(complete_staged_delete("07de2a6-staged"), 1);
 }

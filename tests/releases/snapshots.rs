@@ -1,10 +1,20 @@
 //! Commands that read an old snapshot file or a stopped node's directory.
 
+use std::process::Output;
+
 use chainfire::wait::wait_for;
+use serde_json::Value;
 
 use crate::releases::expected::{assert_contents, assert_password};
 use crate::releases::ports::address;
 use crate::releases::site::UnpackedFixture;
+
+/// The commits of the releases, oldest first.
+const RELEASES: [&str; 5] = ["8844516", "9167f3d", "98a12fe", "9422d78", "07de2a6"];
+
+fn stopped(commit: &str) -> UnpackedFixture {
+    UnpackedFixture::unpack(&format!("{commit}-stopped"))
+}
 
 fn restore_and_compare(site: &mut UnpackedFixture, file: &str) {
     assert_eq!(site.run('e', &format!("snapshot status {file}"))["digest_ok"], true);
@@ -23,15 +33,22 @@ fn restore(site: &mut UnpackedFixture, file: &str) {
 
 #[test]
 fn a_snapshot_of_each_release_is_restored() {
-    for fixture in ["8844516-stopped", "9167f3d-stopped", "98a12fe-stopped", "9422d78-stopped"] {
-        restore_and_compare(&mut UnpackedFixture::unpack(fixture), "saved.snap");
+    for commit in RELEASES {
+        restore_and_compare(&mut stopped(commit), "saved.snap");
     }
 }
 
 #[test]
+fn a_snapshot_of_0_5_is_restored_with_a_key_that_has_been_retired_since() {
+    let mut site = UnpackedFixture::unpack("07de2a6-maintained");
+    restore_and_compare(&mut site, "saved.snap");
+    assert_password('e');
+}
+
+#[test]
 fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
-    for fixture in ["9167f3d-stopped", "98a12fe-stopped", "9422d78-stopped"] {
-        let mut site = UnpackedFixture::unpack(fixture);
+    for commit in &RELEASES[1..] {
+        let mut site = stopped(commit);
         site.run(
             'e',
             "snapshot unseal backup.sealed open.snap --cluster-key keys/cluster-key.toml",
@@ -42,17 +59,16 @@ fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
 }
 
 #[test]
-fn a_snapshot_of_0_3_and_0_4_in_etcds_format_is_restored() {
-    for fixture in ["98a12fe-stopped", "9422d78-stopped"] {
-        let mut site = UnpackedFixture::unpack(fixture);
+fn a_snapshot_in_etcds_format_of_each_release_that_has_them_is_restored() {
+    for commit in &RELEASES[2..] {
+        let mut site = stopped(commit);
         restore_and_compare(&mut site, "etcd.db");
         assert_password('e');
     }
 }
 
-#[test]
-fn an_archive_of_0_4_is_restored_and_continued_across_the_upgrade() {
-    let mut site = UnpackedFixture::unpack("9422d78-archived");
+fn restore_and_continue_archive(fixture: &str) {
+    let mut site = UnpackedFixture::unpack(fixture);
     let url = format!("file://{}", site.path("archive").display());
     let archive = format!("{url} --cluster-key keys/cluster-key.toml");
     restore(&mut site, &archive);
@@ -74,26 +90,48 @@ fn an_archive_of_0_4_is_restored_and_continued_across_the_upgrade() {
 }
 
 #[test]
-fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
-    let site = UnpackedFixture::unpack("9422d78-archived");
+fn an_archive_of_0_4_is_restored_and_continued_across_the_upgrade() {
+    restore_and_continue_archive("9422d78-archived");
+}
+
+#[test]
+fn an_archive_of_0_5_is_restored_and_continued() {
+    restore_and_continue_archive("07de2a6-archived");
+}
+
+/// Asks for the status of an archive a millisecond before its last write. Also returns the revision
+/// of that write.
+fn status_before_the_end(fixture: &str) -> (Output, u64) {
+    let site = UnpackedFixture::unpack(fixture);
     let url = format!("file://{}", site.path("archive").display());
     let end = site.run('a', &format!("snapshot list {url}"))["ranges"][0]["to"].take();
     let since_1970 = std::time::Duration::from_millis(end["time_ms"].as_u64().expect("a time") - 1);
     let time = humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since_1970);
     let line =
         format!("snapshot status {url} --cluster-key keys/cluster-key.toml --to-time {time}");
-    let output = site.attempt('a', "none", &line);
-    let (error, expected) = (
-        String::from_utf8_lossy(&output.stderr),
-        format!("and revision {}, and writes from before", end["revision"]),
-    );
+    (site.attempt('a', "none", &line), end["revision"].as_u64().expect("a revision"))
+}
+
+#[test]
+fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
+    let (output, last) = status_before_the_end("9422d78-archived");
+    let error = String::from_utf8_lossy(&output.stderr);
+    let expected = format!("and revision {last}, and writes from before");
     assert!(!output.status.success() && error.contains(&expected), "{error}");
 }
 
 #[test]
+fn a_time_among_the_writes_of_0_5_selects_the_write_before_it() {
+    let (output, last) = status_before_the_end("07de2a6-archived");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let status: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(status["revision"], last - 1);
+}
+
+#[test]
 fn saving_from_an_old_directory_leaves_it_unchanged() {
-    for fixture in ["8844516-killed", "9167f3d-killed", "98a12fe-killed", "9422d78-killed"] {
-        let mut site = UnpackedFixture::unpack(fixture);
+    for commit in RELEASES {
+        let mut site = UnpackedFixture::unpack(&format!("{commit}-killed"));
         let before = site.checksums("a");
         site.run('e', "snapshot save salvaged.snap --from-data-dir a");
         assert_eq!(site.checksums("a"), before);

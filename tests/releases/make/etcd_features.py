@@ -115,6 +115,7 @@ def takeover(site: Site) -> None:
     wait_for("etcd", lambda: etcdctl(site, "a", "put hot first", user=""))
     enable_authentication(site, "a")
     change(site, "a", [f"put app/{number % 3} {number}" for number in range(5)])
+    change(site, "a", ["del app/1", "compact 6", "del app/2", "put app/1 again"])
     site.stop("a")
     # etcd preallocates 64 MB for each of these files.
     for path in source.glob("member/wal/*"):

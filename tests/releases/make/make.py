@@ -13,10 +13,17 @@ import tarfile
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from tests.harness.waiting import wait_for
-from tests.releases.make.contents import record, write_all, write_bulk, write_history
+from tests.releases.make.contents import (
+    record,
+    transact,
+    write_all,
+    write_bulk,
+    write_history,
+)
 from tests.releases.make.etcd_features import (
     authenticated,
     imported,
@@ -26,7 +33,7 @@ from tests.releases.make.etcd_features import (
 from tests.releases.make.nodes import Site, address
 
 RELEASES = Path(__file__).resolve().parents[1]
-FIRST, SECOND, THIRD, FOURTH = "8844516", "9167f3d", "98a12fe", "9422d78"
+FIRST, SECOND, THIRD, FOURTH, FIFTH = "8844516", "9167f3d", "98a12fe", "9422d78", "07de2a6"
 
 # The default timings of 8844516, spelled out.
 FIRST_TIMINGS = """heartbeat_ms = 100
@@ -34,6 +41,9 @@ election_timeout_min_ms = 400
 election_timeout_max_ms = 800
 quorum_loss_probe_interval_ms = 1600"""
 BACKUPS = '[backup]\nevery_seconds = 10\ndirectory = "run/backups"\nseal = true'
+
+# The commit of a release, the name of the fixture, and what writes it.
+Scenario = tuple[str, str, Callable[[Site], None]]
 
 
 def found(site: Site, names: str, settings: str = "") -> None:
@@ -81,20 +91,49 @@ def killed(site: Site) -> None:
         sys.exit("the journal was flushed")
 
 
-def upgraded(site: Site, *, finish: bool, kill: bool) -> None:
-    """Continue on a directory of release 0.3, before or after `upgrade finish`."""
-    older = RELEASES / "fixtures" / f"{THIRD}-killed.tar.zst"
+def upgraded(site: Site, previous: str, *, finish: bool, kill: bool) -> None:
+    """Continue on a directory of the previous release, before or after `upgrade finish`."""
+    older = RELEASES / "fixtures" / f"{previous}-killed.tar.zst"
     subprocess.run(["tar", "--zstd", "-xf", older], cwd=site.root, check=True)
     (site.root / "run/a").mkdir()
     site.start("a")
     if finish:
         site.run("upgrade finish")
-        site.wait_until_written("run/a.log", "converted the log to segments")
+        if previous == THIRD:
+            site.wait_until_written("run/a.log", "converted the log to segments")
+        else:
+            site.wait_until_written("a/FORMAT", "format 3")
     if kill:
         site.hold("a", "state.before_commit")
     write_history(site, 7)
     record(site)
     site.stop("a", kill=kill)
+
+
+def maintained(site: Site) -> None:
+    """Stop a node that was restored and defragmented, and whose cluster key was rotated.
+
+    Only the retired key opens the secrets in saved.snap.
+    """
+    found(site, "a")
+    site.start("a")
+    write_all(site)
+    site.run("snapshot save saved.snap")
+    members = f"--new-cluster --keep-revisions --initial-cluster a={address('a', 1)}"
+    site.run(f"snapshot restore saved.snap --data-dir run/new --name a {members}")
+    site.stop("a")
+    shutil.rmtree(site.root / "a")
+    (site.root / "run/new").rename(site.root / "a")
+    site.start("a")
+    site.run("defragment")
+    for step in range(3):
+        site.attempt("keygen rotate keys/cluster-key.toml").check_returncode()
+        site.stop("a", kill=False)
+        site.start("a")
+        if step == 1:
+            site.wait_until_written("run/a.log", "under the new master key")
+    record(site)
+    site.stop("a", kill=False)
 
 
 def archived(site: Site) -> None:
@@ -150,6 +189,24 @@ def staged(site: Site) -> None:
     site.stop("a")
     shutil.rmtree(site.root / "a")
     (site.root / "run/killed").rename(site.root / "a")
+
+
+def staged_transaction(site: Site) -> None:
+    """Kill a node after the first step of a transaction that deletes two large ranges."""
+    found(site, "a")
+    site.start("a")
+    # A transaction deletes up to 4,096 keys at once.
+    for prefix in ["a/0", "a/1", "b/0", "b/1"]:
+        write_bulk(site, f"staged/{prefix}")
+    site.run(f"compact {site.run('get hot')['revision']}")
+    site.hold("a", "delete.after_step")
+    transact(site, ["del staged/a/ --prefix", "del staged/b/ --prefix"])
+    site.wait_until_written("run/a/delete.after_step.reached")
+    write_history(site, 8)
+    site.run("put staged/b/00/0 recreated")
+    site.wait_until_written("a/state/*/data.mdb", "recreated")
+    record(site)
+    site.stop("a")
 
 
 def backlog(site: Site) -> None:
@@ -231,6 +288,19 @@ def pack(root: Path, archive: Path) -> None:
     subprocess.run(command, input=buffer.getvalue(), check=True)
 
 
+def common_scenarios(commit: str, previous: str) -> list[Scenario]:
+    """Return the scenarios that every release since 0.4 has."""
+    upgrade = partial(upgraded, previous=previous)
+    return [
+        (commit, "stopped", partial(stopped, with_etcd_format=True)),
+        *[(commit, it.__name__, it) for it in (killed, archived, takeover)],
+        (commit, "unfinished-stopped", partial(upgrade, finish=False, kill=False)),
+        (commit, "unfinished-killed", partial(upgrade, finish=False, kill=True)),
+        (commit, "finished-stopped", partial(upgrade, finish=True, kill=False)),
+        (commit, "finished-killed", partial(upgrade, finish=True, kill=True)),
+    ]
+
+
 def main() -> None:
     """Write each fixture that does not exist yet."""
     build = RELEASES.parents[1] / ".ci/build-release"
@@ -240,13 +310,11 @@ def main() -> None:
         path = given.get(commit) or subprocess.check_output([build, commit], text=True).strip()
         return Path(path).resolve()
 
-    scenarios: list[tuple[str, str, Callable[[Site], None]]] = [
-        (FOURTH, "stopped", lambda site: stopped(site, with_etcd_format=True)),
-        *[(FOURTH, it.__name__, it) for it in (killed, archived, takeover)],
-        (FOURTH, "unfinished-stopped", lambda site: upgraded(site, finish=False, kill=False)),
-        (FOURTH, "unfinished-killed", lambda site: upgraded(site, finish=False, kill=True)),
-        (FOURTH, "finished-stopped", lambda site: upgraded(site, finish=True, kill=False)),
-        (FOURTH, "finished-killed", lambda site: upgraded(site, finish=True, kill=True)),
+    scenarios: list[Scenario] = [
+        (FIFTH, "maintained", maintained),
+        (FIFTH, "staged", staged_transaction),
+        *common_scenarios(FIFTH, FOURTH),
+        *common_scenarios(FOURTH, THIRD),
         (THIRD, "stopped", lambda site: stopped(site, with_etcd_format=True)),
         *[(THIRD, it.__name__, it) for it in (killed, importing, imported, authenticated)],
         (THIRD, "backlog", backlog),
