@@ -5,16 +5,14 @@ use chainfire::machine::{ApplyLimits, RequestRules, StateView as _, scan_txn};
 use chainfire::types::etcd_records::{Alarm, EtcdChange, MemberUrls, URLS_BYTES_MAX};
 use chainfire::types::import::{CLOSED, KeyChange, Step};
 use chainfire::types::{
-    ClusterOperation, CompareOperator, CompareTarget, KeyRange, LogCommand, LogEntryPayload,
-    LogOperation, Operation, PutRequest, RangeRequest, Revision, StartClaim, StoreId, TxnOperation,
-    TxnRequest,
+    ClusterOperation, CompareOperator, CompareTarget, KeyRange, LogOperation, Operation,
+    PutRequest, Revision, StartClaim, StoreId, TxnOperation, TxnRequest,
 };
 
 use super::Log;
-use super::scenario::{anyone, bootstrap, limits, put_many, write};
-use crate::storage_state::support::next_index;
+use super::scenario::{bootstrap, count, expect, limits, put_many, write};
 use crate::support::requests::{
-    all_of, command, compact, compare, delete, put, put_request, txn_delete, txn_put,
+    all_of, compact, compare, delete, put, put_request, txn_delete, txn_put,
 };
 
 pub(super) async fn run() -> Vec<super::RecordedEntry> {
@@ -79,13 +77,6 @@ async fn etcd_records(log: &mut Log) {
     expect(log, [LogOperation::Etcd(SetReadOnly(false))], true).await;
 }
 
-fn count(prefix: &'static str) -> TxnOperation {
-    TxnOperation::Range(RangeRequest {
-        count_only: true,
-        ..RangeRequest::new(KeyRange::prefix(prefix))
-    })
-}
-
 async fn scanned_transactions(log: &mut Log) {
     write(log, [put_many("a/", 100), put_many("b/", 10)]).await;
     let request = TxnRequest {
@@ -134,17 +125,4 @@ async fn long_transactions(log: &mut Log) {
         delete(KeyRange::prefix("c/")).into(),
     ];
     expect(log, accepted, true).await;
-}
-
-/// Applies operations that must all be accepted, or all be refused.
-async fn expect(log: &mut Log, operations: impl IntoIterator<Item = LogOperation>, is_ok: bool) {
-    for operation in operations {
-        let (number, auth_revision) =
-            (next_index(&log.store), log.store.view().unwrap().access().revision);
-        let envelope = anyone(command(1, number, number, number, put("", ""))).into();
-        let encoded = LogCommand { operation, auth_revision, ..envelope }.encode_in(log.format);
-        let response =
-            log.apply(LogEntryPayload::Commands(encoded)).await.response.as_ref().unwrap();
-        assert_eq!(response.is_ok(), is_ok, "entry {number}: {response:?}");
-    }
 }

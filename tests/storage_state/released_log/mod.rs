@@ -4,6 +4,7 @@
 //! fails, keep the old behavior for the old command format and make the change in the newest one.
 //! `record` writes the fixture with the source of the release.
 
+mod fifth_format;
 mod fourth_format;
 mod scenario;
 mod second_format;
@@ -139,10 +140,15 @@ async fn the_scenario_of_0_3_is_accepted_and_refused_as_it_expects() {
     second_format::run().await;
 }
 
+#[tokio::test]
+async fn the_scenario_of_0_4_is_accepted_and_refused_as_it_expects() {
+    fourth_format::run().await;
+}
+
 /// Writes the recording of the newest release, if `record` runs it.
 #[tokio::test]
 async fn the_newest_scenario_is_accepted_and_refused_as_it_expects() {
-    let steps = fourth_format::run().await;
+    let steps = fifth_format::run().await;
     if let Some(path) = std::env::var_os("RECORD_LOG_TO") {
         let recording = Recording { limits: format!("{:?}", ApplyLimits::default()), steps };
         let bytes = postcard::to_stdvec(&recording).unwrap();
@@ -184,17 +190,35 @@ async fn the_log_of_0_4_gives_the_same_responses_and_hashes() {
     assert_eq!(replay("9422d78").await, "1a3cc61839aed1d5543429db451b2db7");
 }
 
-/// The hash is that of release 0.3. Rewording a refusal must leave it as it is.
 #[tokio::test]
-async fn the_same_log_in_format_2_has_a_pinned_hash() {
+async fn the_log_of_0_5_gives_the_same_responses_and_hashes() {
+    assert_eq!(replay("07de2a6").await, "557361befe01e25f1f7197a35cbdb744");
+}
+
+/// Applies the log of release 0.2, which has every command and refusal, in another format. Returns
+/// the last hash.
+async fn hash_in_format(format: u8) -> String {
     let mut log = Log::new();
     for RecordedEntry { entry, .. } in recorded("9167f3d").steps {
-        let encoded = Vec::from_iter(commands(&entry).into_iter().map(|it| it.encode_in(2)));
+        let encoded = Vec::from_iter(commands(&entry).into_iter().map(|it| it.encode_in(format)));
         let payload = match encoded.is_empty() {
             true => entry.payload,
             false => LogEntryPayload::Commands(join_commands(&encoded)),
         };
         log.apply(payload).await;
     }
-    assert_eq!(log.steps.last().unwrap().hash.to_string(), "855bf037b352c78b040bf4f169cb11f6");
+    log.steps.last().unwrap().hash.to_string()
+}
+
+/// The hash is that of release 0.3. Rewording a refusal must leave it as it is.
+#[tokio::test]
+async fn the_same_log_in_format_2_has_a_pinned_hash() {
+    assert_eq!(hash_in_format(2).await, "855bf037b352c78b040bf4f169cb11f6");
+}
+
+/// The hashes are those of release 0.5, which writes format 4 until its upgrade is finished.
+#[tokio::test]
+async fn the_same_log_in_formats_4_and_5_has_pinned_hashes() {
+    let hashes = [hash_in_format(4).await, hash_in_format(5).await];
+    assert_eq!(hashes, ["c195fd51b95f47b51abf3438d1f680f5", "538a641b24c2a2e1455e7d96c6c32ad6"]);
 }

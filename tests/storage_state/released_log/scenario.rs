@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use chainfire::machine::{ApplyLimits, LeaseLimits, SignatureLimits, StateView as _};
+use chainfire::machine::{
+    ApplyLimits, LeaseLimits, SignatureLimits, StateView as _, StoredResponse,
+};
 use chainfire::types::access::{KeyLimits, Password, Resealed};
+use chainfire::types::command::stamp;
 use chainfire::types::{
     AccessKey, AccessOperation, ClusterOperation, Command, GrantLeaseRequest, JoinPhase,
-    JoinProgress, JoinRequest, JoinTarget, KeyRange, LogEntryPayload, MembershipConfig, Operation,
-    PeerAddress, Permission, PermissionKind, Principal, PutRequest, SignedRequest, StartClaim,
+    JoinProgress, JoinRequest, JoinTarget, KeyRange, LogCommand, LogEntryPayload, LogOperation,
+    MembershipConfig, Operation, PeerAddress, Permission, PermissionKind, Principal, PutRequest,
+    RangeRequest, SignedRequest, StartClaim, TxnOperation,
 };
 
 use super::{Log, RecordedEntry};
@@ -61,12 +65,47 @@ pub(super) async fn write(log: &mut Log, operations: impl IntoIterator<Item = Op
     }
 }
 
+/// Applies one operation in the user's session, with a wall time if the format has one.
+pub(super) async fn respond(
+    log: &mut Log,
+    principal: Principal,
+    operation: LogOperation,
+) -> StoredResponse {
+    const START_MS: u64 = 1_800_000_000_000;
+    let (number, auth_revision) =
+        (next_index(&log.store), log.store.view().unwrap().access().revision);
+    let client = if principal == Principal::anyone() { 1 } else { 2 };
+    let envelope = command(client, number, number, number, put("", "")).into();
+    let command = LogCommand { operation, principal, auth_revision, ..envelope };
+    let encoded = stamp(command.encode_in(log.format), START_MS + number);
+    log.apply(LogEntryPayload::Commands(encoded)).await.response.clone().unwrap()
+}
+
+/// Applies operations that must all be accepted, or all be refused.
+pub(super) async fn expect(
+    log: &mut Log,
+    operations: impl IntoIterator<Item = LogOperation>,
+    is_ok: bool,
+) {
+    for operation in operations {
+        let response = respond(log, Principal::anyone(), operation).await;
+        assert_eq!(response.is_ok(), is_ok, "entry {}: {response:?}", log.steps.len() - 1);
+    }
+}
+
 pub(super) fn anyone(command: Command) -> Command {
     Command { principal: Principal::anyone(), ..command }
 }
 
 pub(super) fn put_many(prefix: &str, count: usize) -> Operation {
     Operation::Txn(all_of((0..count).map(|n| txn_put(format!("{prefix}{n}"), "v")).collect()))
+}
+
+pub(super) fn count(prefix: &'static str) -> TxnOperation {
+    TxnOperation::Range(RangeRequest {
+        count_only: true,
+        ..RangeRequest::new(KeyRange::prefix(prefix))
+    })
 }
 
 fn keys() -> Vec<Operation> {
