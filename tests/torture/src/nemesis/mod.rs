@@ -23,6 +23,7 @@ mod partitions;
 mod power;
 mod snapshots;
 mod tail;
+mod unfinished;
 mod upgrades;
 
 use std::pin::Pin;
@@ -51,6 +52,8 @@ pub struct Nemesis {
     pub once: bool,
     /// Whether `mix` includes it.
     pub mixed: bool,
+    /// Whether the cluster starts in the formats of release 0.4, with an unfinished upgrade.
+    unfinished: bool,
     strike: Strike,
 }
 
@@ -61,7 +64,18 @@ const fn nemesis(
     strike: Strike,
 ) -> Nemesis {
     let (preloads, compacts, moves, once, mixed) = (false, false, false, false, true);
-    Nemesis { name, about, machines, preloads, compacts, moves, once, mixed, strike }
+    Nemesis {
+        name,
+        about,
+        machines,
+        preloads,
+        compacts,
+        moves,
+        once,
+        mixed,
+        unfinished: false,
+        strike,
+    }
 }
 
 const THREE: Machines = Machines::plain(3, 3);
@@ -109,6 +123,12 @@ pub const ALL: &[Nemesis] = &[
     }),
     nemesis("terminate", "an orderly stop", THREE, |c, r| Box::pin(kills::terminate(c, r))),
     UPGRADE,
+    Nemesis {
+        name: "upgrade-unfinished",
+        about: "the same, in a cluster that never finished its last upgrade",
+        unfinished: true,
+        ..UPGRADE
+    },
     Nemesis {
         name: "upgrade-big",
         about: "the same with 80 MB",
@@ -325,6 +345,15 @@ const fn measure(name: &'static str, about: &'static str, strike: Strike) -> Nem
 impl Nemesis {
     pub fn named(name: &str) -> Option<&'static Self> {
         ALL.iter().find(|nemesis| nemesis.name == name)
+    }
+
+    /// Starts the initial members.
+    pub async fn start(&self, cluster: &mut Cluster) -> Result<(), String> {
+        if self.unfinished {
+            return unfinished::start(cluster).await;
+        }
+        (0..cluster.initial_members).for_each(|slot| cluster.start(slot));
+        Ok(())
     }
 
     /// Strikes until the deadline. Each strike has its own random stream, so that its choices do

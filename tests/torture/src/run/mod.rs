@@ -88,9 +88,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     let world = World::new(machines.slots, arguments.client_fault, nemesis.compacts);
     let seed = arguments.seed;
     let mut c = Cluster::new(arguments, &machines, world.clone())?;
-    for slot in 0..machines.initial_members {
-        c.start(slot);
-    }
+    nemesis.start(&mut c).await?;
     let begun = Instant::now();
     initial_data::write(&c.endpoints(), c.initial_members, nemesis.preloads, seed).await?;
     let first_write = begun.elapsed();
