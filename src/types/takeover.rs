@@ -76,13 +76,12 @@ pub struct Invitation {
     /// The node ID of each etcd member that has not entered yet.
     pub awaited: BTreeMap<u64, NodeId>,
     pub peers: BTreeMap<NodeId, String>,
-    /// The last entry of the elected etcd log, if the sender knows it. It is sent after the report,
-    /// where release 0.4 ignores it.
+    /// The last entry of the elected etcd log, if the sender knows it. It is sent after the report.
     #[serde(skip)]
     pub changeover: Option<LogId>,
 }
 
-/// A question to a member that has opened etcd's files. Release 0.4 answers none.
+/// A question to a member that has opened etcd's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     State,

@@ -31,8 +31,7 @@ impl SelfSigned {
         let [etcds, ours] =
             ["fixtures", "fixtures/chainfire"].map(|it| data_dir.join(it).join(side));
         // Clients may have pinned etcd's certificate, or the one that release 0.4 put in its place.
-        // Peers pin none, and those of release 0.4 cannot verify etcd's P-521 keys.
-        let is_replaced = comes_from_etcd(data_dir) && (side == "peer" || ours.exists());
+        let is_replaced = comes_from_etcd(data_dir) && ours.exists();
         Self { directory: if is_replaced { ours } else { etcds }, hosts: hosts.collect(), years }
     }
 

@@ -21,8 +21,8 @@ pub(super) struct Situation {
     pub(super) limit_bytes: u64,
     /// The other members that count towards the majority.
     pub(super) electors: Vec<Elector>,
-    /// The other members, whether they count or not, except those of release 0.4. After a handover,
-    /// only states that were requested since.
+    /// The other members, whether they count or not. After a handover, only states that were
+    /// requested since.
     pub(super) states: Vec<MemberState>,
 }
 
@@ -83,10 +83,7 @@ impl Situation {
     }
 
     fn is_converted(&self, log: Rank) -> bool {
-        let all = || self.states.iter().chain([&self.own]);
-        // Release 0.4 has no state to report, and counts only once it has converted its whole log.
-        all().filter_map(|it| it.offer).any(|it| it.log == log)
-            || self.own.offer.is_some() && all().all(|it| it.elector.rank != log)
+        self.states.iter().chain([&self.own]).filter_map(|it| it.offer).any(|it| it.log == log)
     }
 }
 
@@ -121,6 +118,18 @@ mod tests {
             (second.electors, second.states) = (vec![first.elector.clone()], vec![first.clone()]);
             assert_eq!(second.next_step() == ElectionStep::Voted(log), votes, "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn a_member_does_not_vote_for_the_log_of_one_whose_state_is_unknown() {
+        let (mut first, second) = (member(0, 3), member(1, 3).own);
+        first.own.offer = Some(Offer { log: first.own.elector.rank, id: 7, state_bytes: 1 });
+        (first.is_verified, first.electors) = (true, vec![second.elector.clone()]);
+        assert_eq!(first.next_step(), ElectionStep::Waiting);
+        let log = second.elector.rank;
+        let offer = Some(Offer { log, id: 8, state_bytes: 1 });
+        first.states = vec![MemberState { offer, ..second }];
+        assert_eq!(first.next_step(), ElectionStep::Voted(log));
     }
 
     /// Members poll, convert, restart and decide in random order. The source stops responding, and

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::incarnations::{Caller, Incarnations};
 use super::liveness::Liveness;
@@ -19,10 +19,11 @@ use crate::net::{Stream, TlsClient, Traffic};
 use crate::rpc::transport::limits::CONNECT_TIMEOUT;
 use crate::rpc::transport::{
     AuthenticatedFrames, ClientTransport, ConnectError, FrameAuthenticator, HandshakeError, Hello,
-    Identity, PeerHello, Refusal, client_config, dial,
+    Identity, PeerHello, Refusal, call_context, client_config, dial,
 };
 use crate::runtime::Tasks;
-use crate::types::NodeId;
+use crate::types::command_format::COMMAND_FORMAT_5;
+use crate::types::{NodeId, StoreRegistry};
 
 /// The delay between the connection attempts to successive addresses of a peer.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(50);
@@ -87,6 +88,9 @@ pub struct PeerDialer {
     pub identity: Identity,
     /// The known incarnations, shared with the listener for peers.
     pub incarnations: Incarnations,
+    /// The replicated registry, which shows whether a peer may run an outdated release. With `None`,
+    /// no peer is asked for its release.
+    pub node_registry: Option<watch::Receiver<Arc<StoreRegistry>>>,
     /// The signer with the cluster's peer secret. `None` without authentication.
     pub credentials: Option<Arc<Signer>>,
     /// The TLS configuration. `None` if peers do not use TLS.
@@ -107,6 +111,7 @@ impl PeerDialer {
         Self {
             identity,
             incarnations: Incarnations::new(),
+            node_registry: None,
             credentials: None,
             tls: None,
             round_trip_max: RaftConfig::default().round_trip_max(),
@@ -184,9 +189,13 @@ impl PeerDialer {
             }
         };
         let (credentials, tls) = (self.credentials.clone(), self.tls.as_ref());
-        let wait = CONNECT_TIMEOUT.max(self.round_trip_max * CONNECT_ROUND_TRIPS);
+        let wait = self.connect_timeout();
         let (stream, remote, authenticator) = dial(address, &hello, credentials, tls, wait).await?;
         Ok((stream, remote.identity, authenticator))
+    }
+
+    fn connect_timeout(&self) -> Duration {
+        CONNECT_TIMEOUT.max(self.round_trip_max * CONNECT_ROUND_TRIPS)
     }
 
     async fn connect_at(&self, target: NodeId, address: &str, lane: Lane) -> Result<Link, String> {
@@ -214,7 +223,22 @@ impl PeerDialer {
             }
             closing.send_replace(true);
         });
+        if Box::pin(self.is_outdated(&new.client)).await {
+            return Err(Refusal::OutdatedPeer.to_string());
+        }
         Ok(Link { client: new.client, closed, liveness: Arc::new(Liveness::new()) })
+    }
+
+    /// Returns whether a peer reports release 0.4, whose handshake equals that of 0.5. That release
+    /// cannot run in a cluster that writes command format 5, which therefore saves the round trip.
+    async fn is_outdated(&self, peer: &PeerClient) -> bool {
+        let registry = self.node_registry.as_ref();
+        if registry.is_none_or(|it| it.borrow().written_format() >= COMMAND_FORMAT_5) {
+            return false;
+        }
+        let wait = self.connect_timeout();
+        let status = timeout(wait, peer.status(call_context(wait))).await;
+        matches!(status, Ok(Ok(Ok(status))) if status.version.starts_with("0.4."))
     }
 
     /// Records a refusal that concerns this node's identity: the peer knows another data directory,

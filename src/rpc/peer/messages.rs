@@ -429,8 +429,7 @@ pub trait Peer {
     /// Reads a piece of such an export.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
 
-    /// Returns whether a member responds on this node's control and append lanes to it. Release 0.4
-    /// does not have this call.
+    /// Returns whether a member responds on this node's control and append lanes to it.
     async fn reaches(node_id: NodeId) -> Result<bool, RequestError>;
     /// Like `read_index`. The caller had voted in no term after `term` when its reads had arrived, so
     /// the leader need not ask it.

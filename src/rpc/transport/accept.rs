@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn releases_before_the_previous_one_connect_as_clients_but_not_as_peers() {
+    async fn older_protocol_versions_are_for_clients_only() {
         use crate::rpc::transport::{ConnectError, Lane, PeerHello, dial};
         let Identity { cluster_id, node_id, incarnation, claim } = IDENTITY;
         let (expected_node_id, lane) = (node_id, Lane::Control);
@@ -402,7 +402,7 @@ mod tests {
             let (dialed, _) =
                 tokio::join!(Box::pin(dial(&address, &peer, None, None, WAIT)), old_node);
             let Err(error @ ConnectError::Handshake { .. }) = dialed else { panic!("not refused") };
-            assert!(error.to_string().contains("run 0.4 on every member first"), "{error}");
+            assert!(error.to_string().contains("run 0.5 on every member first"), "{error}");
         }
     }
 

@@ -12,7 +12,7 @@
 //!
 //! # Invariants
 //! - A guard appears and disappears by one rename, because etcd would start on an incomplete one.
-//! - The guard of release 0.4 is a regular file. It is kept, so that the node can roll back.
+//! - The guard of release 0.4 is a regular file. It still counts as a guard.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -18,7 +18,6 @@ use super::RaftMembers;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
 use crate::types::NodeId;
-use crate::types::command_format::COMMAND_FORMAT_5;
 
 /// The pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -93,12 +92,9 @@ impl RaftMembers {
         self.ask(one, other, Lane::Control).await && self.ask(other, one, Lane::Control).await
     }
 
-    /// Asks `from` whether it reaches `to`. A member that cannot tell, because it runs release 0.4
-    /// or is overloaded, is assumed to.
+    /// Asks `from` whether it reaches `to`. A member that cannot tell, because it is overloaded, is
+    /// assumed to.
     async fn ask(&self, from: NodeId, to: NodeId, lane: Lane) -> bool {
-        if self.node_registry().formats.get(&from).is_some_and(|it| *it < COMMAND_FORMAT_5) {
-            return true;
-        }
         let Ok(peer) = self.lane_to(from, lane) else { return false };
         peer.reaches(to, PROBE_TIMEOUT).await.unwrap_or_else(|error| error.is_response())
     }

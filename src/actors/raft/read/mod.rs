@@ -25,7 +25,6 @@ use crate::actors::trust::Duty;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError};
 use crate::runtime::with_deadline;
-use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::{LogId, NodeId, RequestError};
 
 /// How long one round may wait for a leader and a quorum.
@@ -124,12 +123,10 @@ impl Reads {
         }
     }
 
-    /// Returns the term of this node's last vote, if it may vote and every member knows the call.
+    /// Returns the term of this node's last vote, if it may vote.
     fn voted_term(&self) -> Option<u64> {
-        let is_known =
-            self.engine.state().node_registry().borrow().written_format() >= COMMAND_FORMAT_5;
         let vote = self.engine.log().last_vote()?;
-        (is_known && self.engine.trust().may(Duty::Votes)).then_some(vote.term)
+        self.engine.trust().may(Duty::Votes).then_some(vote.term)
     }
 
     async fn await_applied(&self, read_at: Option<LogId>) -> Result<(), RequestError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tarpc::ServerError;
 use tarpc::context::Context;
 
-use super::Counts;
+use super::{Counts, IDENTITY};
 use crate::net::{Listener, ListenerHandle};
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use crate::rpc::peer::{
@@ -18,12 +18,39 @@ use crate::rpc::server::service::{Acceptor, Service};
 use crate::rpc::server::{ListenerLimits, serve};
 use crate::rpc::transport::{FrameLimits, Guard, Hello, Identity, Lane, Refusal, SessionUser};
 use crate::service::Admission;
-use crate::types::{LogId, OperationResponse, RequestError};
+use crate::types::{LogId, NodeRole, NodeStatus, OperationResponse, RequestError, SpaceUse};
 
 /// The stub peer. It never responds to an append with entries.
 #[derive(Clone)]
 pub(super) struct EchoPeer {
     pub(super) counts: Arc<Counts>,
+    /// The release in its status. With `None` it refuses to report a status.
+    release: Option<&'static str>,
+}
+
+/// Returns the status of a node that runs `release`.
+fn status_of(release: &str) -> NodeStatus {
+    NodeStatus {
+        node_id: IDENTITY.node_id,
+        name: "echo".into(),
+        cluster_id: IDENTITY.cluster_id,
+        leader_id: None,
+        role: NodeRole::Follower,
+        term: 1,
+        last_log_index: 0,
+        applied_index: 0,
+        revision: 1,
+        compact_revision: 0,
+        db_size_bytes: 0,
+        version: release.into(),
+        untrusted: Vec::new(),
+        space: SpaceUse::default(),
+        deletes: Vec::new(),
+        clock_ms: 0,
+        reads_format: 4,
+        written_format: 4,
+        log_size_bytes: 0,
+    }
 }
 
 impl Service for EchoPeer {
@@ -31,6 +58,10 @@ impl Service for EchoPeer {
 
     async fn call(self, _: Context, request: PeerRequest) -> Result<PeerResponse, ServerError> {
         let method = request.method_number();
+        if let (PeerRequest::Status {}, Some(release)) = (&request, self.release) {
+            self.counts.count("status".into());
+            return Ok(PeerResponse::Status(Ok(status_of(release))));
+        }
         Ok(match request {
             PeerRequest::Append { request } => {
                 if !request.entries.is_empty() {
@@ -129,11 +160,24 @@ impl PeerServer {
     }
 
     pub(super) async fn guarded(address: &str, identity: Identity, guard: Option<Guard>) -> Self {
+        Self::serve(address, identity, guard, None).await
+    }
+
+    pub(super) async fn of_release(release: &'static str) -> Self {
+        Self::serve("127.0.0.1:0", IDENTITY, None, Some(release)).await
+    }
+
+    async fn serve(
+        address: &str,
+        identity: Identity,
+        guard: Option<Guard>,
+        release: Option<&'static str>,
+    ) -> Self {
         let listener =
             super::eventually("the port is free", async || Listener::bind(address).await).await;
         let address = listener.local_addr().to_string();
         let counts = Counts::new();
-        let service = EchoPeer { counts: counts.clone() };
+        let service = EchoPeer { counts: counts.clone(), release };
         let acceptor =
             EchoPeerAcceptor { identity, guard, incarnations: Incarnations::new(), service };
         let node = Arc::new(Admission::new(1_000, 1 << 28));
