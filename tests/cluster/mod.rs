@@ -19,6 +19,7 @@ mod doctor;
 mod du_and_search;
 mod etcd_clients;
 mod etcd_command;
+mod etcd_elections;
 mod etcd_import;
 mod etcd_limits;
 mod etcd_members;

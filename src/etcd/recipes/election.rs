@@ -161,16 +161,16 @@ async fn follow(
         // `observe` detects a disconnected client.
         let _ = send.send(Ok(response)).await;
     };
-    let (mut leader, revision) = find(api, context, name).await?;
+    let (mut leader, mut known_at) = find(api, context, name).await?;
     let watcher = api.service.watcher(context.caller()?).ending_on(EndsOn::Lag);
-    let start_revision = revision + 1;
+    let start_revision = known_at + 1;
     let watch = CreateWatch { start_revision, ..CreateWatch::new(0, candidates(name)) };
     let created = watcher.create(vec![watch], Instant::now() + api.timeout).await?;
     if let Some(WatchUpdate::Ended { reason, .. }) = created.into_iter().next() {
         return Err(reason.into());
     }
     if let Some(leader) = &leader {
-        send_leader(leader.clone(), revision).await;
+        send_leader(leader.clone(), known_at).await;
     }
     loop {
         let next = watcher.next(WATCH_TIMEOUT, EVENTS_BYTES).await;
@@ -183,16 +183,16 @@ async fn follow(
             for event in events {
                 let revision = event.kv.mod_revision;
                 let is_leader = leader.as_ref().is_none_or(|leader| leader.key == event.kv.key);
-                if !is_leader || leader.as_ref().is_some_and(|it| it.mod_revision >= revision) {
+                // The last lookup may have been ahead of the watch, even if it found no leader.
+                if !is_leader || revision <= known_at {
                     continue;
                 }
-                let (next, read_at) = match event.is_delete {
+                (leader, known_at) = match event.is_delete {
                     true => find(api, context, name).await?,
                     false => (Some(event.kv), revision),
                 };
-                leader = next;
                 if let Some(leader) = &leader {
-                    send_leader(leader.clone(), read_at).await;
+                    send_leader(leader.clone(), known_at).await;
                 }
             }
         }
