@@ -42,7 +42,7 @@ pub(super) struct RequestIdPool {
 #[derive(Default)]
 struct Idle {
     sessions: VecDeque<PooledSession>,
-    /// The sum of their `delivered_bytes`.
+    /// The sum of their `delivered_bytes`, and of those of the sessions that are about to return.
     delivered_bytes: usize,
 }
 
@@ -116,8 +116,10 @@ impl PooledRequestId<'_> {
     /// for an empty write that lets the state drop this response.
     pub(super) fn delivered(&mut self, bytes: usize) -> Option<RequestId> {
         let session = self.session.as_mut().filter(|_| bytes >= LARGE_BYTES)?;
-        let kept_bytes = self.pool.lock().get(&self.user).map_or(0, |idle| idle.delivered_bytes);
-        if kept_bytes + bytes <= DELIVERED_BYTES_MAX {
+        let mut all = self.pool.lock();
+        let idle = all.entry(self.user.clone()).or_default();
+        if idle.delivered_bytes + bytes <= DELIVERED_BYTES_MAX {
+            idle.delivered_bytes += bytes;
             session.delivered_bytes = bytes;
             return None;
         }
@@ -138,7 +140,6 @@ impl Drop for PooledRequestId<'_> {
         session.used = Instant::now();
         let mut all = self.pool.lock();
         let free = all.entry(self.user.clone()).or_default();
-        free.delivered_bytes += session.delivered_bytes;
         free.sessions.push_back(session);
         while free.sessions.front().is_some_and(|oldest| oldest.used.elapsed() >= IDLE_TIMEOUT) {
             free.remove(VecDeque::pop_front);
@@ -176,6 +177,17 @@ mod tests {
                 burst.into_iter().map(|mut pooled| pooled.delivered(bytes)).filter(Option::is_none);
             assert_eq!(kept.count(), DELIVERED_BYTES_MAX / bytes);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn responses_that_are_delivered_at_once_share_the_bound() {
+        let (pool, user) = (RequestIdPool::default(), Principal("ann".into()));
+        let take = || pool.take(&user, 0, Duration::ZERO);
+        let (mut one, mut other) = (take(), take());
+        assert_eq!(one.delivered(DELIVERED_BYTES_MAX), None);
+        assert!(other.delivered(DELIVERED_BYTES_MAX).is_some());
+        drop((other, one));
+        assert_eq!(take().delivered(DELIVERED_BYTES_MAX), None, "its next write frees it");
     }
 
     #[tokio::test(start_paused = true)]
