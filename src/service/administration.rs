@@ -130,8 +130,11 @@ impl Session {
                 .to_owned();
             return Err(RequestError::Refused { reason });
         }
-        let (dated_seconds, through_seconds) =
-            (key.dated_seconds, view.forgotten().signatures_through_seconds);
+        // A view has the current signatures, but the cutoff from when it was taken. Only a new one
+        // accounts for a signature that was evicted just before the lookup.
+        drop(view);
+        let through_seconds = self.backend.raft.view()?.forgotten().signatures_through_seconds;
+        let dated_seconds = key.dated_seconds;
         if dated_seconds <= through_seconds {
             // A signature this old may have been evicted, so a replay cannot be ruled out.
             return Err(OperationError::RequestExpired { dated_seconds, through_seconds }.into());
