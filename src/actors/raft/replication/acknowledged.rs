@@ -67,12 +67,7 @@ impl Acknowledged {
     pub(super) fn record_sent(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
         let (vote, before) = (request.vote, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(before);
-        Sent { vote, before, last, acknowledged: self.to(vote) }
-    }
-
-    fn to(&self, vote: RaftVote) -> Option<RaftLogId> {
-        let last = *self.last.lock();
-        last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
+        Sent { vote, before, last, acknowledged: acknowledged_to(vote, *self.last.lock()) }
     }
 
     /// Records a response. If the follower has lost entries that it acknowledged before the append
@@ -82,7 +77,9 @@ impl Acknowledged {
         sent: &Sent,
         response: &AppendResponse,
     ) -> Option<(RaftLogId, RaftLogId)> {
-        let known = self.to(sent.vote);
+        // Heartbeats and appends get their responses in different tasks.
+        let mut last = self.last.lock();
+        let known = acknowledged_to(sent.vote, *last);
         let (holds, lost) = match response {
             AppendResponse::Success { .. } => (sent.last.max(known), None),
             AppendResponse::PartialSuccess(up_to) => {
@@ -96,14 +93,19 @@ impl Acknowledged {
             }
             AppendResponse::HigherVote(_) => return None,
         };
-        let mut last = self.last.lock();
         *last = holds.map(|holds| (sent.vote, holds));
         lost
     }
 }
 
+fn acknowledged_to(vote: RaftVote, last: Option<(RaftVote, RaftLogId)>) -> Option<RaftLogId> {
+    last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use super::*;
     use crate::consensus::{EncodedCommands, RaftEntry};
 
@@ -157,6 +159,27 @@ mod tests {
             (acknowledged.record_sent(&append(4, 6)), acknowledged.record_sent(&append(6, 8)));
         assert_eq!(acknowledged.answered(&first, &SUCCESS), None);
         assert_eq!(acknowledged.answered(&second, &CONFLICT), None);
+    }
+
+    #[test]
+    fn a_concurrent_heartbeat_does_not_undo_an_acknowledgement() {
+        let (acknowledged, is_done) = (Acknowledged::default(), AtomicBool::new(false));
+        let heartbeat = acknowledged.record_sent(&append(0, 0));
+        let undone = std::thread::scope(|threads| {
+            threads.spawn(|| {
+                while !is_done.load(Relaxed) {
+                    acknowledged.answered(&heartbeat, &SUCCESS);
+                }
+            });
+            let undone = (1..300_000).find(|&index| {
+                let sent = acknowledged.record_sent(&append(index, index + 1));
+                acknowledged.answered(&sent, &SUCCESS);
+                index > 1 && sent.acknowledged != Some(log_id(index))
+            });
+            is_done.store(true, Relaxed);
+            undone
+        });
+        assert_eq!(undone, None);
     }
 
     #[test]
