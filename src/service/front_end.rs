@@ -380,9 +380,9 @@ impl FrontEnd {
         self.backend.watches.faults()
     }
 
-    /// Returns the main revision that this node has applied.
+    /// Returns the main revision that a read on this node would see now.
     pub fn revision(&self) -> u64 {
-        self.backend.raft.applied_revision()
+        self.backend.raft.visible_revision()
     }
 
     /// Waits until this node has applied `revision`, for at most `within`.

@@ -137,11 +137,7 @@ impl Engine {
 
     /// Returns the vote by which this node leads, or `None` if it is not the leader.
     pub(super) fn leading_vote(&self) -> Option<Vote> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let vote = vote_from_openraft(&metrics.vote);
-        let leads = metrics.current_leader == Some(self.node.node_id);
-        (leads && vote.committed && vote.node_id == self.node.node_id).then_some(vote)
+        leading_vote(&self.raft.metrics().borrow_watched())
     }
 
     /// Returns the ID of the last applied entry.
@@ -217,6 +213,13 @@ impl Engine {
         self.state.note_damage(error);
         RequestError::Unavailable { reason: format!("the state cannot be read: {error}") }
     }
+}
+
+/// Returns the vote by which the node led when it reported these metrics.
+pub(super) fn leading_vote(metrics: &Metrics) -> Option<Vote> {
+    let vote = vote_from_openraft(&metrics.vote);
+    let leads = metrics.current_leader == Some(metrics.id);
+    (leads && vote.committed && vote.node_id == metrics.id).then_some(vote)
 }
 
 /// Returns when a quorum last acknowledged this leader, or `None` if none has yet.

@@ -261,6 +261,13 @@ impl RaftHandle {
         self.parts.engine.state().applied().borrow().revision
     }
 
+    /// Returns a revision that is not older than that of any earlier read on this node. Reads see
+    /// each command at once, whereas the [applied revision](Self::applied_revision) is published
+    /// only after a batch of them.
+    pub(crate) fn visible_revision(&self) -> u64 {
+        self.parts.engine.state().revision()
+    }
+
     /// Returns the users, roles and access keys that this node has applied. A caller that sees a
     /// change also sees all changes applied before it.
     pub fn access(&self) -> Arc<AccessTables> {

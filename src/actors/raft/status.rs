@@ -41,8 +41,9 @@ impl RaftHandle {
 
     /// Returns this node's role, term and log positions.
     pub fn progress(&self) -> Progress {
+        // Read this first, so that it does not overtake the log's positions in the meantime.
+        let applied = self.parts.engine.applied_log_id();
         let metrics = self.parts.engine.metrics();
-        let applied = self.parts.engine.state().applied().borrow().log_id;
         let has_recent_leader = self.parts.election.has_recent_leader();
         Progress {
             leader_id: metrics.current_leader.filter(|_| has_recent_leader),
@@ -58,7 +59,8 @@ impl RaftHandle {
     /// Returns this node's status.
     pub fn status(&self) -> NodeStatus {
         let progress = self.progress();
-        let applied = *self.parts.engine.state().applied().borrow();
+        // In this order, the compacted revision is never ahead of the current one.
+        let (compact_revision, revision) = (self.compact_revision(), self.visible_revision());
         // An unreadable size is reported as 0.
         let log_size_bytes = self.parts.engine.log().stats().map_or(0, |stats| stats.file_bytes);
         let state_size_bytes =
@@ -72,8 +74,8 @@ impl RaftHandle {
             term: progress.term,
             last_log_index: progress.last_log_index,
             applied_index: progress.applied_index,
-            revision: applied.revision,
-            compact_revision: self.compact_revision(),
+            revision,
+            compact_revision,
             db_size_bytes: log_size_bytes + state_size_bytes,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             untrusted: self.parts.engine.trust().reasons().to_vec(),

@@ -37,6 +37,12 @@ impl RaftHandle {
         added.expect("the learner is taken");
     }
 
+    /// Waits as a step of a join does before it decides on the membership.
+    pub(crate) async fn await_committed_membership(&self) {
+        let deadline = tokio::time::Instant::now() + crate::wait::WAIT_MAX;
+        self.parts.members.await_committed(deadline).await.expect("committed");
+    }
+
     /// Takes a snapshot, purges the log up to it, and returns its last index.
     pub(crate) async fn snapshot_and_purge(&self) -> u64 {
         let file = self.parts.engine.state().export(|_| false).await.expect("written");

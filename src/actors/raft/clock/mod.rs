@@ -3,7 +3,6 @@
 mod replicated;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
@@ -12,16 +11,20 @@ use tokio::time::{MissedTickBehavior, interval};
 use self::replicated::{LeadershipReport, ReplicatedClock, TICK};
 use super::engine::{Engine, quorum_heard_at};
 use crate::clock::monotonic;
+use crate::sync::Mutex;
 
 /// This node's replicated clock.
 pub struct Timekeeper {
     engine: Arc<Engine>,
     clock: ReplicatedClock,
+    /// Held from observing this node's role until the clock has ticked. Otherwise a thread that saw
+    /// a follower could reset the clock after another has begun to count the node's term.
+    ticking: Mutex<()>,
 }
 
 impl Timekeeper {
     pub fn new(engine: Arc<Engine>) -> Self {
-        Self { engine, clock: ReplicatedClock::default() }
+        Self { engine, clock: ReplicatedClock::default(), ticking: Mutex::default() }
     }
 
     /// See [`ReplicatedClock::has_passed`].
@@ -36,9 +39,8 @@ impl Timekeeper {
 
     /// Returns the replicated time in milliseconds, which a command proposed now would carry.
     pub fn replicated_time_ms(&self) -> u64 {
-        let now = monotonic();
-        if self.clock.needs_tick(now) {
-            self.tick(now);
+        if self.clock.needs_tick(monotonic()) {
+            self.tick();
         }
         self.clock.now_ms(self.engine.applied_time_ms())
     }
@@ -49,11 +51,13 @@ impl Timekeeper {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             interval.tick().await;
-            self.tick(monotonic());
+            self.tick();
         }
     }
 
-    fn tick(&self, now: Instant) {
+    fn tick(&self) {
+        let _ticking = self.ticking.lock();
+        let now = monotonic();
         let leads = {
             let metrics = self.engine.raft().metrics();
             let metrics = metrics.borrow_watched();

@@ -88,7 +88,7 @@ impl Election {
     /// Campaigns whenever the leader is silent or dead. Runs until consensus stops.
     pub async fn campaign_when_leaderless(self: Arc<Self>) {
         let timings = self.timings;
-        let mut server = self.engine.server().clone();
+        let (mut server, mut trust) = (self.engine.server().clone(), self.engine.trust().watch());
         self.campaign_if_sole_voter().await;
         self.silence.lock().leader_gone(self.engine.node().node_id);
         let mut drawn = timings.draw(entropy::draw());
@@ -141,6 +141,7 @@ impl Election {
             tokio::select! {
                 () = is_due => {}
                 () = self.connection_ended.notified() => self.probe_leader(&seen, due).await,
+                changed = trust.changed() => if changed.is_err() { return },
                 changed = server.changed() => if changed.is_err() { return },
             }
         }

@@ -17,6 +17,7 @@ use openraft::raft::Precondition;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::RaftMembers;
+use crate::actors::raft::engine::leading_vote;
 use crate::consensus::{TypeConfig, log_id_from_openraft, log_id_to_openraft};
 use crate::failpoint::crash_point;
 use crate::types::{LogId, NodeId, PeerAddress, RequestError};
@@ -146,7 +147,7 @@ impl RaftMembers {
         let metrics = self.engine.metrics();
         let me = self.engine.node().node_id;
         let config = metrics.membership_config.membership();
-        let is_leader = self.engine.leading_vote().is_some();
+        let is_leader = leading_vote(&metrics).is_some();
         let mut alive = BTreeSet::new();
         let mut matched = BTreeMap::new();
         if is_leader {
@@ -177,19 +178,28 @@ impl RaftMembers {
     ///
     /// Raft uses a membership as soon as it is appended, but the next leader may discard an
     /// uncommitted one. So it does not prove that an earlier attempt at a change succeeded.
+    ///
+    /// A change continues when its caller gives up, and the metrics may not show it yet. So this
+    /// asks openraft's core, which responds only after it has handled all earlier changes.
     pub(in crate::actors) async fn await_committed(
         &self,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         let reason = loop {
+            let last = self.engine.raft().with_raft_state(|state| {
+                state.membership_state.effective().log_id().as_ref().map(log_id_from_openraft)
+            });
+            let Ok(Ok(last)) = timeout_at(deadline, last).await else {
+                break "consensus is not responding";
+            };
             let (applied, view) = (self.engine.applied_log_id(), self.view());
             if !view.is_leader {
                 break "this node is not the leader";
             }
-            if view.log_id <= applied {
+            if view.log_id == last && last <= applied {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
+            if Instant::now() + COMMIT_POLL >= deadline {
                 break "an earlier membership change is not committed yet";
             }
             sleep(COMMIT_POLL).await;
@@ -214,6 +224,7 @@ impl RaftMembers {
                 ChangeMembers::AddNodes(BTreeMap::from([(node, address)]))
             }
             MembershipChange::SetVoters(voters) => {
+                debug_assert!(!voters.is_empty(), "no change removes the last voter");
                 retain = decided_on.replaced_by(&voters).is_empty();
                 ChangeMembers::ReplaceAllVoters(voters)
             }

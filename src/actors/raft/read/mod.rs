@@ -125,8 +125,10 @@ impl Reads {
 
     /// Returns the term of this node's last vote, if it may vote.
     fn voted_term(&self) -> Option<u64> {
+        // Check this first. A vote from before a repair may be older than one that was lost.
+        let may_vote = self.engine.trust().may(Duty::Votes);
         let vote = self.engine.log().last_vote()?;
-        self.engine.trust().may(Duty::Votes).then_some(vote.term)
+        may_vote.then_some(vote.term)
     }
 
     async fn await_applied(&self, read_at: Option<LogId>) -> Result<(), RequestError> {
