@@ -77,6 +77,7 @@ impl<M: Message> Mailbox<M> {
         let running = self.running.read();
         let running = running.as_ref().ok_or(MailboxError::Closed)?;
         let slot = Slot::take(&running.taken).ok_or(MailboxError::Full)?;
+        debug_assert!(running.taken.used() <= self.limit, "the queue is bounded");
         running.actor.send_message(message(slot)).map_err(|_| MailboxError::Closed)
     }
 

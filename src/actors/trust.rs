@@ -19,6 +19,7 @@
 //! - A reason remains until the component that detected or repaired the fault clears it.
 //! - There is at most one reason of each kind. A later one replaces an earlier one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -158,6 +159,10 @@ impl Trust {
             if !edit(&mut reasons) {
                 return false;
             }
+            debug_assert!(
+                reasons.iter().map(Distrust::name).collect::<BTreeSet<_>>().len() == reasons.len(),
+                "there is one reason of each kind"
+            );
             let forbidden = reasons.iter().fold(0, |bits, reason| bits | forbids(reason));
             self.state.forbidden.store(forbidden, Ordering::Release);
             *published = reasons.into();

@@ -206,6 +206,8 @@ impl Archiver {
         batch: Batch,
     ) -> Result<Option<LogName>, ArchiveError> {
         let (first, last) = (tail.last + 1, tail.last + batch.entries.len() as u64);
+        let indexes = batch.entries.iter().map(|entry| entry.log_id.index);
+        assert!(indexes.eq(first..=last), "an object has the entries that its name claims");
         let marks = batch.date(self.record().marks.lock().within(first..=last));
         let name =
             LogName { first, last, point: marks.last().map_or(tail.point, |mark| mark.point) };

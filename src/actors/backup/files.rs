@@ -180,6 +180,7 @@ impl Files {
         let index = header.last_log_id.map_or(0, |last| last.index);
         self.catalog().insert(name, (&file).into(), Lineage::Ancestor { index });
         let expired = lineage::expired(&earlier, self.keep.saturating_sub(1), wall());
+        assert!(expired.iter().all(|it| !it.is_protected()), "only this store's backups expire");
         expired.iter().try_for_each(|backup| remove(&backup.name))?;
         Ok(path)
     }

@@ -150,6 +150,8 @@ fn begin_batch(state: &mut LeaseActor, limit: usize) {
     let batch: Vec<_> = state.waiting.drain(..count).collect();
     state.waiting_leases -= batch.iter().map(|(renewal, _)| renewal.ids.len()).sum::<usize>();
     state.batches += 1;
+    debug_assert!(state.batches <= BATCHES_MAX, "the batches in flight are bounded");
+    debug_assert!(!state.waiting.is_empty() || state.waiting_leases == 0, "a count has leaked");
     let raft = state.raft.clone();
     state.myself.run("renewal", async move {
         renew(&raft, batch).await;

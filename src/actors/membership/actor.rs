@@ -129,7 +129,7 @@ impl ChildActor for MembershipActor {
                 self.changes.request(*request, deadline, reply, slot);
             }
             MembershipMessage::Join(event) => self.joins.handle(event, &mut self.changes),
-            MembershipMessage::ChangeEnded(ChangeEnded) => self.changes.run_next(),
+            MembershipMessage::ChangeEnded(ChangeEnded) => self.changes.on_ended(),
             MembershipMessage::Tick => on_tick(self),
             MembershipMessage::RegistryChanged => self.joins.drive(&mut self.changes),
             MembershipMessage::CheckMembership(_slot) => ask(self),

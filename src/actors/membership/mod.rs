@@ -14,7 +14,8 @@
 //! # Invariants
 //! - Only the leader drives joins. It records each step in the replicated state before the next one
 //!   begins, so a new leader resumes where the last one stopped.
-//! - Membership changes run one at a time, each on the membership on which it was decided.
+//! - Each membership change applies to the membership on which it was decided. Changes run one at a
+//!   time, except that a leader publishes its own address at once.
 //!
 //! # On failure
 //! The actor restarts and recovers everything from the replicated state.

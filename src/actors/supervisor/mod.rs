@@ -5,7 +5,6 @@
 //! the budget is exhausted, or if consensus or one of the supervisor's own tasks fails, the node
 //! stops with an [`ExitReason`]. It then restarts from its disk, which holds the only state known
 //! to be good.
-//! [`ExitReason`]: it starts again from what is on the disk, the only state known to be good.
 //!
 //! # Invariants
 //! - A child's tasks are cancelled after the child has stopped, and before its successor starts.
@@ -256,6 +255,7 @@ impl SupervisorState {
         supervisor: &ActorRef<SupervisorMessage>,
         child: &'static Child,
     ) -> Result<(), ractor::SpawnErr> {
+        debug_assert!(self.running(child.name).is_none(), "its predecessor has stopped");
         let tasks = self.node.args.tasks.of(child.name);
         let (actor, task) =
             (child.start)(self.node.clone(), tasks.clone(), supervisor.get_cell()).await?;

@@ -102,8 +102,13 @@ impl Changes {
         }
     }
 
-    /// Starts the next change in the queue.
-    pub(super) fn run_next(&mut self) {
+    /// Records that the running change has finished, and starts the next one.
+    pub(super) fn on_ended(&mut self) {
+        assert!(self.is_running, "one change runs at a time, and it ends once");
+        self.run_next();
+    }
+
+    fn run_next(&mut self) {
         let next = self.waiting.pop_front();
         self.is_running = next.is_some();
         if let Some(change) = next {

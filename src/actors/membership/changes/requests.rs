@@ -3,7 +3,7 @@
 //!
 //! # Invariants
 //! - Every decision uses a committed membership, after a round that confirmed leadership. The change
-//!   is rejected if the membership has changed since.
+//!   is rejected if the membership has changed since. Any member may report a removal, though.
 
 use tokio::time::Instant;
 

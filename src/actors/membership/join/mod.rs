@@ -40,7 +40,7 @@ use crate::actors::snapshot::{Preseed, PreseedError, PreseedEvent};
 use crate::failpoint::crash_point;
 use crate::rpc::peer::SeedFailure;
 use crate::telemetry::NodeMetrics;
-use crate::types::{ClusterOperation, JoinId, JoinProgress, JoinRecord, NodeId};
+use crate::types::{ClusterOperation, JoinId, JoinPhase, JoinProgress, JoinRecord, NodeId};
 
 /// The timeout for recording a join's progress.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,6 +112,7 @@ impl Joins {
 
     /// Starts the current step of a join.
     fn begin(&mut self, join: &JoinRecord, failing: Option<Instant>, changes: &mut Changes) {
+        debug_assert!(!self.running.contains_key(&join.join_id), "a join runs one step at a time");
         let Some(step) = plan::step(join) else { return };
         tracing::debug!(join = join.join_id, node = join.node_id, ?step, "starting a join step");
         self.attempts += 1;
@@ -187,6 +188,7 @@ impl Joins {
     fn on_outcome(&mut self, join_id: JoinId, number: u64, outcome: Outcome) {
         let report = self.reporter(join_id, number);
         let Some(attempt) = self.running.get_mut(&join_id) else { return };
+        debug_assert!(!attempt.is_recording, "a step has one outcome");
         let join = attempt.join.clone();
         if let Outcome::Failed { reason } | Outcome::PermanentFailure { reason } = &outcome {
             attempt.failing.get_or_insert_with(Instant::now);
@@ -256,6 +258,12 @@ async fn record(
     progress: JoinProgress,
 ) {
     let (join_id, node, phase) = (join.join_id, join.node_id, progress.phase);
+    debug_assert!(
+        phase != JoinPhase::Adding || progress.snapshot.is_some() && progress.held_index.is_some(),
+        "a node is added only with a snapshot, and while the log is held"
+    );
+    debug_assert!(!phase.is_over() || progress.held_index.is_none(), "it leaves no hold behind");
+    debug_assert!(phase != JoinPhase::Failed || progress.failure.is_some(), "it has a reason");
     let operation = ClusterOperation::AdvanceJoin { join_id, from: join.progress.phase, progress };
     let written = propose(context, operation, Instant::now() + RECORD_TIMEOUT).await;
     crash_point("join.recorded");

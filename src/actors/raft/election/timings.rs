@@ -54,7 +54,10 @@ impl Timings {
 
     /// Returns a randomized election timeout for a nearby leader. `jitter` lies in 0..1.
     pub(super) fn draw(&self, jitter: f64) -> Duration {
-        self.drawn_min + (self.drawn_max - self.drawn_min).mul_f64(jitter.clamp(0.0, 1.0))
+        let range = self.drawn_max - self.drawn_min;
+        let drawn = self.drawn_min + range.mul_f64(jitter.clamp(0.0, 1.0));
+        debug_assert!(drawn <= self.limit_max(), "the maximum never shortens a drawn timeout");
+        drawn
     }
 }
 

@@ -185,6 +185,7 @@ impl Integrity {
                  them and remove the members that are wrong"
             ),
             Verdict::Differ(nodes) => {
+                assert!(2 * nodes.len() < hashes.len(), "only a minority is told to heal");
                 tracing::error!(index, ?nodes, ?hashes, "states differ from the majority's");
                 for node in nodes {
                     self.notify_diverged(*node, index).await;

@@ -45,6 +45,7 @@ impl RaftSnapshots {
             let skipped =
                 unreplayable().filter(|it| input.purged < Some(*it) && Some(*it) <= purgeable);
             if let Some(up_to) = purge_up_to(&input).max(skipped) {
+                assert!(Some(up_to) <= input.durable, "only flushed entries are purged");
                 self.purge(up_to).await;
             }
 
@@ -86,9 +87,10 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
     let metrics = engine.metrics();
     let me = engine.node().node_id;
     let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != me);
-
+    // Inside the literal, the borrow would hold up the flusher until the sizes have been read.
+    let durable = engine.state().durable().borrow().map(|log_id| log_id.index);
     RetentionInput {
-        durable: engine.state().durable().borrow().map(|log_id| log_id.index),
+        durable,
         purged: metrics.purged.map(|log_id| log_id.index),
         followers: followers.map(|(_, matched)| matched.map(|log_id| log_id.index)).collect(),
         held: engine.node_registry().held_index(),

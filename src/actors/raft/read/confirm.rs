@@ -120,6 +120,10 @@ impl Leading {
         // every committed entry.
         let committed = state.local_committed().filter(|id| id.committed_leader_id().term == term);
         let read_at = committed.or(state.log_ids.last()).map(log_id_from_openraft);
+        debug_assert!(
+            read_at >= state.local_committed().map(log_id_from_openraft),
+            "the read index covers what this leader knows to be committed"
+        );
         let membership = state.membership_state.effective().membership();
         let address = |id: NodeId| Some((id, membership.get_node(&id)?.peer_addr.clone()));
         Some(Self {

@@ -56,6 +56,7 @@ impl ReadQueue {
             while_polling(&mut rounds, gather(|| self.len())).await;
             let waiters = self.take();
             if !waiters.is_empty() {
+                debug_assert!(rounds.len() < ROUNDS_MAX, "the rounds in flight are bounded");
                 rounds.push(round(waiters));
             }
         }

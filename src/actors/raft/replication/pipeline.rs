@@ -85,6 +85,8 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
                 request = request, if !self.exhausted => match request {
                     None => self.exhausted = true,
                     Some(request) => {
+                        debug_assert!(self.in_flight.is_empty() || self.has_capacity());
+                        debug_assert_eq!(self.in_flight.len(), self.bytes.len());
                         let (bytes, started) = send(request);
                         self.bytes.push_back(bytes);
                         self.in_flight.push_back(started);
@@ -105,13 +107,17 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
         else {
             return Turn::AfterAResponse;
         };
-        let has_capacity = self.answered
-            && self.in_flight.len() < IN_FLIGHT_MAX
-            && self.bytes.iter().sum::<usize>() < IN_FLIGHT_BYTES_MAX;
-        match has_capacity {
+        match self.has_capacity() {
             true => Turn::At(self.sent_at + distance / IN_FLIGHT_MAX as u32),
             false => Turn::AfterAResponse,
         }
+    }
+
+    /// Returns whether another request may join those in flight.
+    fn has_capacity(&self) -> bool {
+        self.answered
+            && self.in_flight.len() < IN_FLIGHT_MAX
+            && self.bytes.iter().sum::<usize>() < IN_FLIGHT_BYTES_MAX
     }
 }
 

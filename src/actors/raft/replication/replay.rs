@@ -46,6 +46,10 @@ impl Replication {
             return self.append_all(request).await;
         };
         let index = request.entries[fitting].log_id.index;
+        debug_assert!(
+            request.leader_commit.is_some_and(|committed| index <= committed.index),
+            "only a committed entry is held back"
+        );
         request.entries.truncate(fitting);
         let last = request.entries.last().map(|entry| entry.log_id);
         // Even without entries, the leader must learn of a conflict, or it never sends a snapshot.

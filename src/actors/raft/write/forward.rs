@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - A node has applied a write before it acknowledges it, so its serializable reads, new watches and
-//!   permission checks see the write. The exception is a node that lags by more than [`FOLLOW_MAX`].
+//!   permission checks see the write. The exception is a node that lags by more than [`FOLLOW_MAX`],
+//!   or by more than the request has time left.
 //! - Each write keeps its own request ID, deadline and outcome. A caller that gives up affects no
 //!   other, and a batch is cancelled only when all its callers have given up.
 
@@ -69,6 +70,10 @@ impl Writes {
 
     async fn forward_batch(&self, batch: Vec<Queued>) {
         let Some(leader) = batch.first().map(|first| first.leader.clone()) else { return };
+        debug_assert!(
+            batch.iter().all(|it| it.leader.0 == leader.0 && may_batch(&it.write)),
+            "a batch has only brief writes for one leader"
+        );
         let now = Instant::now();
         let split =
             |it: Queued| (BatchedWrite { write: it.write, timeout: it.deadline - now }, it.outcome);

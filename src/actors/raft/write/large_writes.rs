@@ -129,8 +129,11 @@ struct TrackedWrite {
 impl Drop for TrackedWrite {
     fn drop(&mut self) {
         let mut in_flight = self.writes.lock();
-        in_flight.writes.remove(&self.key);
+        debug_assert!(in_flight.bytes <= TRACKED_BYTES_MAX, "the tracked writes are bounded");
+        let removed = in_flight.writes.remove(&self.key);
         in_flight.bytes -= self.bytes;
+        debug_assert!(removed.is_some(), "only one attempt at a write is tracked");
+        debug_assert_eq!(in_flight.writes.is_empty(), in_flight.bytes == 0);
     }
 }
 

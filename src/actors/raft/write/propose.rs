@@ -3,8 +3,8 @@
 //! # Invariants
 //! - A write is reported as not applied only if that is certain. Once a command may be in any log,
 //!   the response is either the state machine's or [`RequestError::OutcomeUnknown`].
-//! - A write is forwarded at most once. A node that receives a forwarded write never forwards it
-//!   again.
+//! - A node that receives a forwarded write never forwards it again. The first node repeats a write
+//!   only if it is certain that the last attempt was not applied.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -155,6 +155,7 @@ fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResu
     match written {
         Ok(written) => {
             let index = written.log_id.index;
+            assert_eq!(written.data.0.len(), waiting.len(), "each command has its own response");
             for (caller, response) in waiting.into_iter().zip(written.data.0) {
                 let _ = caller.send(match response {
                     Ok(response) => Attempt::Done(Ok(AppliedWrite { index, response })),

@@ -78,6 +78,12 @@ impl ProposalQueue {
         let commands = self.waiting.next().await;
         let with_permit = |proposals: Vec<Proposal>| {
             let bytes = proposals.iter().map(|proposal| proposal.command.len()).sum();
+            let in_flight = self.in_flight_bytes.used();
+            debug_assert!((bytes..=IN_FLIGHT_BYTES_MAX).contains(&in_flight), "{in_flight} bytes");
+            debug_assert!(
+                proposals.len() == 1 || proposals.iter().all(|it| !it.may_take_long),
+                "a slow command has its own entry"
+            );
             let permit = self.in_flight_bytes.adopt(bytes);
             ProposedEntry { proposals, permit }
         };

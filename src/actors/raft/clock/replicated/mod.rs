@@ -153,13 +153,21 @@ impl ReplicatedClock {
         *leader_term = leads.map(|LeadershipReport { term, confirmed }| {
             let current = leader_term.take().filter(|current| current.term == term);
             let mut current = current.unwrap_or_else(|| LeaderTerm::begin(term, observed, now));
+            let (before, passed) = (current.time, now.saturating_duration_since(current.ticked_at));
             current.count(confirmed, now);
+            debug_assert!(
+                (before..=before + passed.min(STEP_MAX)).contains(&current.time)
+                    || planted(Fault::ClockRunsOn)
+                    || planted(Fault::LeaseEndsEarly),
+                "the clock runs neither backwards nor fast"
+            );
             if observed > current.time {
                 (current.time, current.inherited) = (observed, observed);
             }
             current
         });
         let leading_ms = leader_term.as_ref().map_or(0, |current| to_ms(current.time));
+        debug_assert!(leads.is_none() || leading_ms >= observed_ms, "a leader's clock is current");
         self.leading_ms.store(leading_ms, Ordering::Relaxed);
         // This comes last, so that a thread that sees this tick also sees its reading.
         self.ticked_ms.fetch_max(self.since_created_ms(now), Ordering::Release);
