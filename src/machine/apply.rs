@@ -26,6 +26,7 @@ use super::draft::Draft;
 use super::failure::{OUTDATED, settle_command};
 use super::finder::Finder;
 use super::import;
+use super::invariants;
 use super::lease;
 use super::node_registry;
 use super::permission;
@@ -141,6 +142,7 @@ pub fn apply_logged<V: StateView>(
     let stored = wording::to_store(format, &response);
     let conclusion = Conclusion { command, now_ms, response: &stored, limits };
     session::conclude(view, writer, conclusion, &mut changes)?;
+    invariants::check(view, command, now_ms, &changes);
     Ok(Applied { response, changes })
 }
 

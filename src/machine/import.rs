@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - The history only grows at its end. The mark holds the next free position, and each step states
-//!   the position that it expects, so two importers cannot interleave.
+//!   the position that it expects, so two importers cannot interleave. Only a restore that bumps
+//!   the revision leaves the mark behind the store, and `Begin` then refuses to resume.
 //! - From `Begin` to `Finish` or `Abandon`, nothing else changes keys or removes leases.
 //! - History with gaps is compacted by the step that writes it, so nobody reads a revision that
 //!   etcd never had. The storage relies on this when a key's first version is not version 1.

@@ -9,7 +9,8 @@
 //! collected in a `Draft`, which reads like a state in which they are already made. Only a command
 //! that succeeds as a whole turns its draft into changes. [`range()`] and [`read_txn`] evaluate
 //! reads that do not go through the log in the same way. The leader calls [`prepare()`] before it
-//! proposes a write, so that apply scans no long range.
+//! proposes a write, so that apply scans no long range. `invariants` asserts what the changes of
+//! every command must satisfy.
 
 mod access;
 mod apply;
@@ -27,6 +28,7 @@ mod finder;
 mod fingerprint;
 mod folders;
 mod import;
+mod invariants;
 mod key_rules;
 mod key_set;
 mod lease;

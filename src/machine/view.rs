@@ -31,7 +31,8 @@ pub fn kept_bytes(response: &StoredResponse) -> u64 {
 /// Called with each key and its version at the requested revision. Returns `Break` to stop.
 pub type VersionVisitor<'a> = dyn FnMut(&[u8], &VersionMeta) -> ControlFlow<()> + 'a;
 
-/// The state at one moment. All reads through one view agree with each other.
+/// The state at one moment. In apply, all reads through one view agree with each other. In any other
+/// view, sessions, signatures and leases may be newer than the rest.
 pub trait StateView {
     /// The error when the state cannot be read. It is fatal to the node.
     type Error;

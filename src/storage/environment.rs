@@ -13,7 +13,7 @@
 //!   discard the whole environment after a crash.
 //!
 //! Read transactions do not use thread-local storage, so they may move between threads. A write
-//! transaction must end on the thread that began it, so one OS thread writes each environment.
+//! transaction must end on the thread that began it, and LMDB's lock admits one at a time.
 
 #![expect(
     unsafe_code,

@@ -98,7 +98,9 @@ pub(super) struct LockedState {
     pub(super) tail: Tail,
     committed_unsaved: bool,
     queue: Vec<QueuedWrite>,
+    /// The sequence numbers of the last write that was queued, and of the last durable one.
     sequence: u64,
+    durable_sequence: u64,
     phase: Phase,
 }
 
@@ -136,6 +138,7 @@ impl LogCore {
             committed_unsaved: false,
             queue: Vec::new(),
             sequence: 0,
+            durable_sequence: 0,
             phase: Phase::Open,
         };
         let permits = options.queue_bytes_max.min(Semaphore::MAX_PERMITS);
@@ -316,6 +319,8 @@ impl LogCore {
     /// Records that the batch is durable, and notifies its callers.
     pub(super) fn complete(&self, batch: Batch, took: Duration) {
         let mut state = self.lock();
+        state.durable_sequence += batch.tasks.len() as u64;
+        assert_eq!(state.durable_sequence, batch.sequence, "writes become durable in their order");
         // The estimate rises immediately and falls gradually.
         state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
         state.pending_since = (!state.queue.is_empty()).then(clock::monotonic);
@@ -428,6 +433,17 @@ impl LockedState {
             Write::Append(entries) => entries.iter().map(tail::entry_bytes).sum(),
             _ => 0,
         };
+        debug_assert!(
+            (self.tail.last_index()).is_none_or(|it| Some(it) == self.last.map(|last| last.index)),
+            "the tail ends at the last entry"
+        );
+        debug_assert!(
+            self.purged.is_none_or(|purged| {
+                self.last.is_some_and(|last| purged.index <= last.index)
+                    && self.first_index == purged.index + 1
+            }),
+            "the readable entries begin right after the purged ones"
+        );
         self.sequence += 1;
         let (sequence, last) = (self.sequence, self.last);
         self.queue.push(QueuedWrite { write, waiter, bytes, sequence, last });

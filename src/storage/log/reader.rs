@@ -199,14 +199,19 @@ async fn read(
     bytes_max: usize,
     choose: impl FnOnce(Range<u64>) -> Range<u64>,
 ) -> Result<Vec<RaftEntry>, StorageError> {
-    let (planned, later) = {
+    let (start, (planned, mut entries)) = {
         let state = core.lock();
         let range = choose(readable(&state));
-        begin_read(core, &state, range, bytes_max)
+        (range.start, begin_read(core, &state, range, bytes_max))
     };
-    let Some(planned) = planned else { return Ok(later) };
-    let mut entries = blocking(move || planned.run()).await?;
-    entries.extend(later);
+    if let Some(planned) = planned {
+        let later = std::mem::replace(&mut entries, blocking(move || planned.run()).await?);
+        entries.extend(later);
+    }
+    assert!(
+        entries.iter().zip(start..).all(|(entry, index)| entry.log_id.index == index),
+        "the entries from {start} on are read without a gap"
+    );
     Ok(entries)
 }
 

@@ -47,6 +47,11 @@ impl Tail {
         self.entries.front().map(|first| first.entry.log_id.index)
     }
 
+    /// The index of the last entry, if any.
+    pub(super) fn last_index(&self) -> Option<u64> {
+        self.entries.back().map(|last| last.entry.log_id.index)
+    }
+
     /// The number of entries.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
@@ -60,10 +65,8 @@ impl Tail {
     /// Appends an entry that belongs to the write with this `sequence` number. It must follow the
     /// last entry.
     pub(super) fn push(&mut self, entry: RaftEntry, sequence: u64) {
-        debug_assert!(
-            self.entries
-                .back()
-                .is_none_or(|last| last.entry.log_id.index + 1 == entry.log_id.index),
+        assert!(
+            self.last_index().is_none_or(|last| last + 1 == entry.log_id.index),
             "the caller checks that entries are consecutive"
         );
         let bytes = entry_bytes(&entry);

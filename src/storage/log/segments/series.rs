@@ -53,7 +53,7 @@ pub(super) struct SeriesState {
     /// The format of new records.
     pub(super) format: BlockFormat,
     /// The segments that exist durably.
-    files: Range<u64>,
+    pub(super) files: Range<u64>,
     /// The first position of each read in progress.
     pins: Vec<Weak<u64>>,
 }
@@ -239,8 +239,7 @@ impl Segments {
     fn recycle(&self, control: &mut ControlFiles) -> Result<bool, StorageError> {
         let (layout, series) = (&self.layout, self.series.lock());
         let (state, mut files) = (series.index.state, series.files.clone());
-        let pinned = series.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
-        let purged = files.start..layout.segment(pinned.fold(state.start, u64::min));
+        let purged = files.start..layout.segment(series.first_needed());
         let stamped_from = series.index.stamped_from;
         drop(series);
         if purged.is_empty() {
@@ -271,7 +270,12 @@ impl Segments {
             files.start += 1;
         }
         with_descriptor(|| durable_file::sync_directory(&layout.directory))?;
-        self.series.lock().files = files;
+        let mut series = self.series.lock();
+        debug_assert!(
+            files.start <= layout.segment(series.first_needed()),
+            "no segment is reused while the log or a read needs it"
+        );
+        series.files = files;
         Ok(true)
     }
 
@@ -282,6 +286,14 @@ impl Segments {
     ) -> Result<(), StorageError> {
         let state = self.series.lock().index.state;
         self.control.lock().write(&Control { is_closed: true, lost, ..state })
+    }
+}
+
+impl SeriesState {
+    /// Returns the first position that the log or a read in progress needs.
+    fn first_needed(&self) -> u64 {
+        let pinned = self.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
+        pinned.fold(self.index.state.start, u64::min)
     }
 }
 

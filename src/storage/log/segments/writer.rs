@@ -69,7 +69,12 @@ impl SegmentWriter {
             position += blocks;
         }
         let mut series = segments.series.lock();
+        assert_eq!(series.index.state.end, number, "records are written one at a time");
         series.index.apply(record.body(), header).expect("a new record is well formed");
+        debug_assert!(
+            series.files.contains(&layout.segment(series.index.state.end)),
+            "the segment of the block after a record exists"
+        );
         if let Some((wake, _)) =
             self.maintenance.as_ref().filter(|_| segments.needs_maintenance(&series))
         {

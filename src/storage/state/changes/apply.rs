@@ -323,6 +323,7 @@ impl<'a> Applier<'a> {
     /// Makes an effect visible atomically. If it `ends` the entry, the applied position advances to
     /// `log_id`.
     fn publish(&mut self, log_id: LogId, effect: Effect, ends: bool) -> Result<(), StorageError> {
+        assert!(self.applied.is_none_or(|it| it.index < log_id.index), "the applied index grows");
         self.leader_time_ms = self.leader_time_ms.max(effect.leader_time_ms);
         let membership = effect.membership.as_ref();
         let membership: Option<MembershipConfig> =

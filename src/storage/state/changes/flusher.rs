@@ -29,7 +29,7 @@ use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::{Overflowed, TableWriter};
 use crate::storage::state::shared::flush_control::Work;
-use crate::storage::state::shared::head::Frozen;
+use crate::storage::state::shared::head::{Frozen, Position};
 use crate::storage::state::shared::space::measure;
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 
@@ -67,6 +67,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     // Nothing is written after a partly applied entry. The next start applies it again.
     let Some(frozen) = core.freeze_between_entries() else { return Ok(()) };
+    check_position(core, &frozen.position);
     let started = clock::monotonic();
     let removable = core.pins().limit(frozen.position.removable_revision());
     let (compaction, overflowed) = write(core, &frozen, &flushing, removable)?;
@@ -79,10 +80,19 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     // somewhere.
     measure(core)?;
     core.release(&frozen, &overflowed);
-    let changes = frozen.generation.read().changes();
-    core.hooks().state_committed(changes, started.elapsed().as_secs_f64());
+    core.hooks().state_committed(frozen.changes, started.elapsed().as_secs_f64());
     core.note_compaction(compaction, frozen.position.removable_revision());
     Ok(())
+}
+
+/// Asserts that a position may replace the one on the disk.
+fn check_position(core: &StateCore, position: &Position) {
+    let index = position.applied.map(|applied| applied.index);
+    let durable = core.durable().borrow().map(|durable| durable.index);
+    assert!(index > durable, "the flushed index grows, but {index:?} follows {durable:?}");
+    // Every command advances the hash, but it is listed only at the end of an entry.
+    let listed = index.and_then(|index| core.head().hashes.get(index));
+    assert!(listed.is_none_or(|hash| hash == position.hash), "a flush ends with a whole entry");
 }
 
 fn write(
@@ -98,6 +108,10 @@ fn write(
     let overflowed = writer.write_generation(&generation)?;
     let compaction = match removable.and_then(|it| before.compaction.pending(it)) {
         Some(pending) => {
+            debug_assert!(
+                frozen.position.deletes.iter().all(|delete| pending.target < delete.revision),
+                "compaction stays below every unfinished delete"
+            );
             let growable = core.measured_space().budget.growable;
             let versions = match is_tight {
                 true => idle_step_versions(growable),
@@ -125,6 +139,10 @@ fn compact_between_flushes(core: &StateCore) -> Result<(), StorageError> {
     let Some(pending) = removable.and_then(|it| flushing.compaction.pending(it)) else {
         return Ok(());
     };
+    debug_assert!(
+        meta.deletes.iter().all(|delete| pending.target < delete.revision),
+        "compaction stays below every unfinished delete"
+    );
     reclaim_pages(core, &tables, 0)?;
     let mut writer = TableWriter::begin(&tables)?;
     let versions = idle_step_versions(core.measured_space().budget.growable);

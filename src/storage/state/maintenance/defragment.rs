@@ -196,6 +196,9 @@ impl CompactedCopy {
             // A snapshot was installed meanwhile.
             return Err(DefragmentError::Busy);
         }
+        let copied = self.tables.meta(self.tables.read()?.txn())?.applied.map(|it| it.index);
+        let durable = core.durable().borrow().map(|it| it.index);
+        assert!(copied >= durable, "the copy has every flush, but {copied:?} precedes {durable:?}");
         // The other meta page of a fresh copy describes an incomplete database.
         TableWriter::repeat_commit(&self.tables)?;
         core.watch_for_damage(&self.tables);

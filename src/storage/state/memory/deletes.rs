@@ -49,21 +49,38 @@ impl StagedDeletes {
 /// Applies a change to the open deletes. Returns whether the change concerns staged deletes.
 pub(crate) fn change(open: &mut Arc<Vec<StagedDelete>>, change: &Change) -> bool {
     match change {
-        Change::StageDelete(staged) => Arc::make_mut(open).push(staged.clone()),
+        Change::StageDelete(staged) => {
+            debug_assert!(
+                open.last().is_none_or(|last| last.revision <= staged.revision),
+                "staged deletes are in revision order"
+            );
+            Arc::make_mut(open).push(staged.clone());
+        }
         Change::WriteTombstone { key, revision } => {
-            let mut open = Arc::make_mut(open).iter_mut();
-            if let Some(staged) = open.find(|it| it.may_write(key, revision.main)) {
+            let staged = Arc::make_mut(open).iter_mut().find(|it| it.may_write(key, revision.main));
+            debug_assert_eq!(
+                staged.as_ref().map(|staged| staged.next_sub),
+                Some(revision.sub),
+                "the tombstones of a delete are numbered consecutively"
+            );
+            if let Some(staged) = staged {
                 staged.next_sub = revision.sub + 1;
             }
         }
         Change::AdvanceDelete { revision, cursor, deleted } => {
-            if let Some(staged) = Arc::make_mut(open).iter_mut().find(|it| it.revision == *revision)
-            {
+            let staged = Arc::make_mut(open).iter_mut().find(|it| it.revision == *revision);
+            debug_assert!(
+                staged.as_ref().is_some_and(|staged| staged.cursor <= *cursor),
+                "a step moves an unfinished delete forward"
+            );
+            if let Some(staged) = staged {
                 (staged.cursor, staged.deleted) = (cursor.clone(), *deleted);
             }
         }
         Change::FinishDelete { revision, .. } => {
-            if let Some(first) = open.iter().position(|staged| staged.revision == *revision) {
+            let first = open.iter().position(|staged| staged.revision == *revision);
+            debug_assert!(first.is_some(), "a delete finishes once");
+            if let Some(first) = first {
                 Arc::make_mut(open).remove(first);
             }
         }

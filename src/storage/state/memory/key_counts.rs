@@ -63,6 +63,10 @@ impl KeyCounts {
     /// Notes that `key` was created (1) or deleted (-1), before `revision` becomes visible.
     pub(crate) fn note(&self, key: &[u8], revision: u64, difference: i64) {
         let counts = &mut *self.0.lock();
+        debug_assert!(
+            counts.journal.back().is_none_or(|(last, ..)| *last <= revision),
+            "the journal is in revision order"
+        );
         counts.journal.push_back((revision, key.into(), difference));
         counts.journal_bytes += key.len() + ENTRY_BYTES;
         while counts.journal_bytes > JOURNAL_BYTES_MAX

@@ -68,15 +68,21 @@ impl LeaseTable {
 
     /// Applies a change, and returns the records of the table `leases` that it changes.
     pub(crate) fn take(&mut self, change: &Change) -> Vec<LeaseRecord> {
+        let mut records = Vec::new();
         match change {
-            Change::SetLease { id, lease } => return self.grant(*id, lease.clone()),
-            Change::RenewLeases { ids, now_ms } => return self.renew(ids, *now_ms),
-            Change::RemoveLease(id) => return self.remove(*id),
+            Change::SetLease { id, lease } => records = self.grant(*id, lease.clone()),
+            Change::RenewLeases { ids, now_ms } => records = self.renew(ids, *now_ms),
+            Change::RemoveLease(id) => records = self.remove(*id),
             Change::AttachKey { lease, key } => self.attach(*lease, key),
             Change::DetachKey { lease, key } => self.detach(*lease, key),
             _ => {}
         }
-        Vec::new()
+        debug_assert_eq!(
+            [self.ids.len(), self.by_deadline.len(), self.slots as usize - self.free.len()],
+            [self.leases.len(); 3],
+            "each lease has one ID, one deadline and one slot"
+        );
+        records
     }
 
     fn insert(&mut self, id: LeaseId, lease: Lease, slot: u64) {
@@ -88,6 +94,7 @@ impl LeaseTable {
 
     /// Adds a lease. Its ID must not be in use.
     fn grant(&mut self, id: LeaseId, lease: Lease) -> Vec<LeaseRecord> {
+        debug_assert!(!self.leases.contains_key(&id), "lease {id} is granted once");
         let slot = self.free.pop_first().unwrap_or(self.slots);
         self.slots = self.slots.max(slot + 1);
         let (group, at) = in_group(slot);
@@ -144,7 +151,8 @@ impl LeaseTable {
 
     /// Detaches a key from a lease.
     fn detach(&mut self, id: LeaseId, key: &Bytes) {
-        self.keys.remove(&(id, key.clone()));
+        let was_attached = self.keys.remove(&(id, key.clone()));
+        debug_assert!(was_attached, "the index of lease {id} has each of its keys");
     }
 
     /// The number of leases.

@@ -222,6 +222,11 @@ impl Contents {
     }
 
     fn push_record(&mut self, record: MemoryRecord) -> usize {
+        let revision = record.version.revision;
+        debug_assert!(
+            record.is_staged || self.last_in_order().is_none_or(|last| last < revision),
+            "records are in revision order"
+        );
         if record.is_staged && !self.has_staged {
             let positions = 0..self.records.len();
             self.in_order =
@@ -239,6 +244,10 @@ impl Contents {
         match self.keys.entry(record.key.clone()) {
             Entry::Occupied(mut slot) => {
                 let slot = slot.get_mut();
+                debug_assert!(
+                    self.records[slot.newest as usize].version.revision < revision,
+                    "the records of a key are in revision order"
+                );
                 slot.older.push(slot.newest);
                 slot.newest = index;
             }
@@ -248,6 +257,15 @@ impl Contents {
         }
         self.records.push(record);
         bytes
+    }
+
+    /// Returns the revision of the last record that is not staged.
+    fn last_in_order(&self) -> Option<Revision> {
+        let last = match self.has_staged {
+            true => self.records.get(*self.in_order.last()? as usize),
+            false => self.records.last(),
+        };
+        last.map(|record| record.version.revision)
     }
 
     /// Returns the size of the values that take pages of their own. Waiting saves no write of those.

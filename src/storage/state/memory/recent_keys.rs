@@ -62,6 +62,7 @@ impl RecentKeys {
         }
         // Copy the key, because a slice would keep the whole command in memory.
         self.young.insert(key.into(), newest);
+        debug_assert!(self.young.len() <= KEYS_MAX, "a generation is bounded");
     }
 
     fn forget(&mut self, key: &[u8]) {

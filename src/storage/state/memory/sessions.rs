@@ -1,7 +1,7 @@
 //! The session table in memory: every client's session, as of the last applied command.
 //!
-//! Only apply reads it, between two commands. So it holds only the current state, and is not
-//! versioned by revision. The replicated limits on sessions and responses bound its size. A
+//! Only apply reads its responses, between two commands. So it holds only the current state, and is
+//! not versioned by revision. The replicated limits on sessions and responses bound its size. A
 //! response that is too long for its session's record is kept here until it is flushed.
 //!
 //! Every command both uses a session and searches for overdue ones. The index by [`due_ms`] is
@@ -230,11 +230,19 @@ impl SessionTable {
         {
             dropped += first.remove().kept_bytes();
         }
+        debug_assert!(session.indexed_ms <= session.due_ms(), "an index entry is never too late");
+        debug_assert!(dropped <= session.response_bytes + added, "every response is counted");
         let adjust = |bytes: u64| (bytes + added).saturating_sub(dropped);
         session.response_bytes = adjust(session.response_bytes);
         self.response_bytes = adjust(self.response_bytes);
         session.owner.response_bytes.take(added as usize);
         session.owner.response_bytes.give_back(dropped as usize);
+        debug_assert!(
+            (session.response_bytes..=self.response_bytes)
+                .contains(&(session.owner.response_bytes.used() as u64)),
+            "an owner's bytes include those of its session, and are part of the total"
+        );
+        debug_assert_eq!(self.by_due.len(), self.sessions.len(), "each session is indexed once");
     }
 
     /// Removes a session.
@@ -243,9 +251,11 @@ impl SessionTable {
         let index_entry = (session.indexed_ms, client);
         self.by_due.remove(&index_entry);
         self.response_bytes -= session.response_bytes;
+        debug_assert_eq!(self.by_due.len(), self.sessions.len(), "each session is indexed once");
         session.owner.response_bytes.give_back(session.response_bytes as usize);
         if let Some(owned) = self.owners.get_mut(&session.owner.name) {
-            owned.by_due.remove(&index_entry);
+            let was_indexed = owned.by_due.remove(&index_entry);
+            debug_assert!(was_indexed, "both indexes have the same entry");
             if owned.by_due.is_empty() {
                 self.owners.remove(&session.owner.name);
             }

@@ -1,5 +1,5 @@
 //! The signatures of recent signed requests in memory, as of the last applied command. Like the
-//! session table, they are read only by apply.
+//! session table, they are not versioned by revision.
 //!
 //! The replicated limits bound them. A response is kept encoded, because its decoded form would
 //! take several times the memory.
@@ -46,6 +46,7 @@ impl SignatureTable {
     /// Removes a signature.
     pub(crate) fn forget(&mut self, key: &SignatureKey) {
         let Some(remembered) = self.signatures.remove(key) else { return };
+        debug_assert!(self.users.contains_key(&remembered.owner), "every signature is counted");
         if let Some(count) = self.users.get_mut(&remembered.owner) {
             *count -= 1;
             if *count == 0 {

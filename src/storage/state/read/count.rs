@@ -41,5 +41,6 @@ pub(super) fn count(
     if total >= BLOCK_KEYS {
         view.counts.add(counted, at);
     }
+    debug_assert!(total >= 0, "the journal matches the blocks");
     Ok(total.unsigned_abs())
 }

@@ -56,6 +56,10 @@ pub(crate) fn scan(
     while !rest.is_empty() {
         let span = if skips { spans.first_in(&rest, at) } else { None };
         let each = |key: &[u8], seen: SeenKey| {
+            debug_assert!(
+                seen.visible.is_none_or(|version| version.revision.main <= at),
+                "a scan sees no change after its revision"
+            );
             let meta = seen.visible.and_then(VisibleVersion::existing);
             visits.key(key, meta.is_some() || !skips && counts(seen, read_at.compact_revision))?;
             // A span must also be valid for later revisions.

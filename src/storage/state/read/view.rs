@@ -40,8 +40,8 @@ use crate::types::{
 
 /// The state at a fixed revision.
 ///
-/// Sessions are the exception, because a view always sees the current ones. Only apply reads their
-/// responses, and its view is always current.
+/// Sessions, signatures and leases are the exception, because a view always sees the current ones.
+/// Only apply may read the responses of sessions: an older view may lack the stored part of one.
 pub struct View {
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
@@ -103,8 +103,17 @@ impl View {
         if at == self.revision
             && let Some(newest) = self.recent_keys.get(key)
         {
+            debug_assert!(
+                self.stored_version_at(key, at).ok().is_none_or(|stored| stored == newest),
+                "a cached version equals the stored one"
+            );
             return Ok(newest);
         }
+        self.stored_version_at(key, at)
+    }
+
+    /// Like [`version_at`](Self::version_at), without the cache.
+    fn stored_version_at(&self, key: &[u8], at: u64) -> Result<Option<VersionMeta>, StorageError> {
         for generation in self.generations() {
             if let Some(version) = generation.read().version_at(key, at) {
                 return Ok(version.existing());

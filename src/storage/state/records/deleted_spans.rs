@@ -66,6 +66,11 @@ impl Spans {
             self.by_start.clear();
         }
         if start < span.end {
+            debug_assert!(
+                (self.by_start.range::<Bytes, _>(..&span.end).next_back())
+                    .is_none_or(|(_, before)| before.end <= start),
+                "spans do not overlap"
+            );
             self.by_start.insert(start, span);
         }
     }

@@ -47,7 +47,8 @@ pub(crate) struct EntryGuard<'a, T>(Option<&'a EntryBarrier<T>>);
 impl<T> EntryBarrier<T> {
     /// Begins an entry.
     pub(crate) fn begin(&self) -> EntryGuard<'_, T> {
-        self.lock().in_progress = true;
+        let was_in_progress = std::mem::replace(&mut self.lock().in_progress, true);
+        debug_assert!(!was_in_progress, "entries are applied one at a time");
         EntryGuard(Some(self))
     }
 

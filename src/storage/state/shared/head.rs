@@ -151,6 +151,8 @@ pub(crate) struct Head {
 #[derive(Debug)]
 pub(crate) struct Frozen {
     pub(crate) generation: Arc<Generation>,
+    /// The number of its changes.
+    pub(crate) changes: usize,
     pub(crate) bytes: usize,
     pub(crate) position: Position,
     pub(crate) tables: Arc<Tables>,
@@ -164,8 +166,10 @@ impl Head {
         let generation = std::mem::replace(&mut self.active, successor);
         self.frozen = Some(Arc::clone(&generation));
         self.sources_version += 1;
+        let changes = generation.read().changes();
         Frozen {
             generation,
+            changes,
             bytes: std::mem::take(&mut self.active_bytes),
             position: self.position.clone(),
             tables: Arc::clone(&self.tables),
@@ -179,7 +183,17 @@ impl Head {
     }
 
     /// Drops the frozen generation, once it has been flushed.
-    pub(crate) fn release(&mut self) {
+    pub(crate) fn release(&mut self, flushed: &Frozen) {
+        assert!(
+            self.frozen.as_ref().is_some_and(|frozen| Arc::ptr_eq(frozen, &flushed.generation))
+                && Arc::ptr_eq(&self.tables, &flushed.tables),
+            "a generation is released only once the current tables have it"
+        );
+        debug_assert_eq!(
+            flushed.generation.read().changes(),
+            flushed.changes,
+            "a frozen generation never changes"
+        );
         self.frozen = None;
         self.sources_version += 1;
     }

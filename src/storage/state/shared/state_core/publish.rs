@@ -100,7 +100,7 @@ impl StateCore {
 
     /// Releases a flushed generation, and publishes its position as durable.
     pub(crate) fn release(&self, frozen: &Frozen, overflowed: &[Overflowed]) {
-        self.head_mut().release();
+        self.head_mut().release(frozen);
         if !overflowed.is_empty() {
             let mut sessions = self.sessions.write();
             for (client, sequence) in overflowed {
