@@ -25,7 +25,7 @@ use crate::types::findings::{Finding, Findings};
 use crate::types::limits::VISITS_PER_DELETED_KEY;
 use crate::types::{
     Compare, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Operation, OperationResponse,
-    RangeRequest, RangeResponse, RequestName,
+    RangeRequest, RangeResponse, RequestName, StagedDelete,
 };
 
 /// The size of the spare keys of all ranges together. Must be the same on every member.
@@ -63,6 +63,14 @@ struct Earlier<'a> {
     ranges: slice::Iter<'a, Finding>,
     /// Listed when they are first needed.
     changed: Option<ChangedKeys>,
+}
+
+/// The keys that one step of a staged delete writes out.
+struct Step<'a> {
+    staged: &'a StagedDelete,
+    keys: Vec<Bytes>,
+    /// Where the following step begins, if there is one.
+    next: Option<Bytes>,
 }
 
 impl<'a> Finder<'a> {
@@ -104,7 +112,12 @@ impl<'a> Finder<'a> {
                 OperationResponse::DeleteRange(self.delete(&mut draft, request, budget)?)
             }
             Operation::ContinueDelete { revision, keys } => {
-                return self.continue_delete(&draft, *revision, *keys, &budget.visits);
+                return match self.find_step(&draft, *revision, *keys, &budget.visits)? {
+                    Some(Step { staged, keys, next }) => {
+                        staged_delete::advance(view, staged, &keys, next)
+                    }
+                    None => staged_delete::continue_delete(view, *revision, *keys, self.limits),
+                };
             }
             _ => return Err(OUTDATED.into()),
         };
@@ -115,18 +128,32 @@ impl<'a> Finder<'a> {
         Ok((response, draft.into_changes()))
     }
 
-    fn continue_delete<V: StateView>(
+    /// Evaluates a valid operation only for its findings. Unlike [`execute`](Self::execute), this
+    /// reads no session, so it may run on any view.
+    pub(super) fn find<V: StateView>(
         &mut self,
-        draft: &Draft<'_, V>,
+        view: &V,
+        operation: &Operation,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<(), V::Error> {
+        let Operation::ContinueDelete { revision, keys } = operation else {
+            return self.execute(view, operation, None, budget).map(drop);
+        };
+        self.findings.revision = view.revision();
+        self.find_step(&Draft::new(view), *revision, *keys, &budget.visits).map(drop)
+    }
+
+    /// Returns none if the delete has finished or is that of a lease, which needs no findings.
+    fn find_step<'v, V: StateView>(
+        &mut self,
+        draft: &Draft<'v, V>,
         revision: u64,
         keys: u64,
         visits: &Visits<'_>,
-    ) -> Executed<V::Error> {
+    ) -> Outcome<Option<Step<'v>>, V::Error> {
         let view = draft.base();
         let staged = view.staged_deletes().iter().find(|staged| staged.revision == revision);
-        let Some(staged) = staged.filter(|staged| staged.lease == 0) else {
-            return staged_delete::continue_delete(view, revision, keys, self.limits);
-        };
+        let Some(staged) = staged.filter(|staged| staged.lease == 0) else { return Ok(None) };
         // A transaction stages several ranges at one revision, and a late step must not use the
         // finding of one for the next. So its first finding names the part that it has read.
         let rest = staged.rest();
@@ -140,7 +167,7 @@ impl<'a> Finder<'a> {
         let query = Query { revision: revision - 1, ..Query::first_keys(&rest, step + 1, 0) };
         let mut keys = self.answer(draft, &query, visits)?.keys.into_iter().map(|it| it.key);
         let taken = Vec::from_iter(keys.by_ref().take(step));
-        staged_delete::advance(view, staged, &taken, keys.next())
+        Ok(Some(Step { staged, keys: taken, next: keys.next() }))
     }
 
     /// Answers a query, and records the finding.

@@ -128,7 +128,7 @@ fn find<V: StateView>(
     mut finder: Finder<'_>,
     visits: Visits<'static>,
 ) -> Result<Option<Findings>, V::Error> {
-    let outcome = finder.execute(view, operation, None, &mut Budget::of_visits(visits));
+    let outcome = finder.find(view, operation, &mut Budget::of_visits(visits));
     Ok(match settle_command(outcome)? {
         Err(refusal) if refusal == OUTDATED => None,
         Err(

@@ -31,6 +31,8 @@
 mod changes;
 #[cfg(test)]
 mod damage_tests;
+#[cfg(test)]
+mod interleaving_tests;
 mod maintenance;
 mod memory;
 mod options;

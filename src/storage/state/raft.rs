@@ -85,7 +85,12 @@ impl StateStore {
         let mut recent_keys = self.core.lock_apply().await;
         *recent_keys = RecentKeys::default();
         core.check()?;
-        blocking(move || install(&core, prepared)).await
+        // The install continues if the caller is dropped, so it takes the lock along.
+        blocking(move || {
+            let _applying = recent_keys;
+            install(&core, prepared)
+        })
+        .await
     }
 
     /// Describes the state on the disk as if it were a snapshot.

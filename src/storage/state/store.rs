@@ -106,7 +106,13 @@ impl StateStore {
         self.core.view().map(|(view, _)| view)
     }
 
-    /// Subscribes to the applied position.
+    /// Returns the current main revision. No view that was created earlier has a later one.
+    pub fn revision(&self) -> u64 {
+        self.core.head().position.revision
+    }
+
+    /// Subscribes to the applied position. It is sent after a batch of entries, so a view may
+    /// already be ahead of it.
     pub fn applied(&self) -> watch::Receiver<Applied> {
         self.core.applied()
     }

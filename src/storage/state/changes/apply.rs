@@ -34,6 +34,8 @@ use crate::storage::page_faults::major_page_faults;
 use crate::storage::state::memory::change_hash::ChangeHasher;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::read::view::View;
+use crate::storage::state::shared::entry_barrier::EntryGuard;
+use crate::storage::state::shared::head::Frozen;
 use crate::storage::state::shared::state_core::{StateCore, exceeds};
 use crate::types::command::wall_time_ms;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
@@ -175,6 +177,8 @@ struct Applier<'a> {
     leader_time_ms: u64,
     hash: StateHash,
     hasher: ChangeHasher,
+    /// Present between two commands of one entry.
+    in_progress: Option<EntryGuard<'a, Option<Frozen>>>,
 }
 
 /// The effect on the state of one command, or of an entry without commands.
@@ -197,8 +201,8 @@ impl<'a> Applier<'a> {
         let (applied, hash) = (head.position.applied, head.position.hash);
         let leader_time_ms = head.position.leader_time_ms;
         drop(head);
-        let hasher = ChangeHasher::default();
-        Ok(Self { core, view, sources_version, applied, leader_time_ms, hash, hasher })
+        let (hasher, in_progress) = (ChangeHasher::default(), None);
+        Ok(Self { core, view, sources_version, applied, leader_time_ms, hash, hasher, in_progress })
     }
 
     fn apply(&mut self, entry: RaftEntry) -> Result<ApplyResponse, StorageError> {
@@ -223,10 +227,7 @@ impl<'a> Applier<'a> {
         if let Some(command) = OldCommand::decode(commands) {
             return self.apply_migrated(log_id, &command);
         }
-        let core = self.core;
         let count = commands_of(commands).count();
-        // A single command is published atomically anyway.
-        let in_progress = (count > 1).then(|| core.begin_entry());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
             let wall_time_ms = command.ok().and_then(wall_time_ms);
@@ -238,9 +239,6 @@ impl<'a> Applier<'a> {
             let (response, effect) = self.evaluate(format, &command)?;
             responses.push(response);
             self.publish(log_id, Effect { wall_time_ms, ..effect }, responses.len() == count)?;
-        }
-        if let Some(in_progress) = in_progress {
-            core.end_entry(in_progress);
         }
         Ok(ApplyResponse(responses))
     }
@@ -335,6 +333,8 @@ impl<'a> Applier<'a> {
 
         self.view.recent_keys.note(changes);
 
+        // Even a single command needs the guard, because a panic would leave a part of it.
+        let in_progress = self.in_progress.take().unwrap_or_else(|| self.core.begin_entry());
         let mut head = self.core.head_mut();
         let bytes = self.core.add_changes(&mut head, effect.changes);
         head.active_bytes += bytes;
@@ -373,6 +373,10 @@ impl<'a> Applier<'a> {
         drop(head);
 
         self.core.schedule_flush(is_full, compact_revision > self.view.compact_revision);
+        match ends {
+            true => self.core.end_entry(in_progress),
+            false => self.in_progress = Some(in_progress),
+        }
         if sources_changed {
             let recent_keys = std::mem::take(&mut self.view.recent_keys);
             (self.view, self.sources_version) = self.core.view()?;

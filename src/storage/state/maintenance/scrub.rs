@@ -69,7 +69,7 @@ fn run(core: &StateCore) {
 
 /// How a pass ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pass {
+pub(crate) enum Pass {
     Complete,
     Stopped,
 }
@@ -91,7 +91,7 @@ fn pages(core: &StateCore) -> Result<Pass, StorageError> {
 
 /// Calls `slice` until it returns `None`. Each call advances the cursor and returns the number of
 /// bytes read. Starts over if the tables are replaced meanwhile.
-fn in_slices<C: Default>(
+pub(crate) fn in_slices<C: Default>(
     core: &StateCore,
     slice: impl Fn(&Arc<Tables>, &mut C) -> Result<Option<usize>, StorageError>,
 ) -> Result<Pass, StorageError> {
@@ -101,7 +101,12 @@ fn in_slices<C: Default>(
         if !read.ptr_eq(&Arc::downgrade(&tables)) {
             (cursor, read) = (C::default(), Arc::downgrade(&tables));
         }
-        let Some(bytes) = slice(&tables, &mut cursor)? else { return Ok(Pass::Complete) };
+        let outcome = slice(&tables, &mut cursor);
+        // The files of a replaced epoch are removed, so its errors say nothing about the state.
+        if !Arc::ptr_eq(&tables, &core.head().tables) {
+            continue;
+        }
+        let Some(bytes) = outcome? else { return Ok(Pass::Complete) };
         // Do not keep the tables open while sleeping, because they may be replaced.
         drop(tables);
         if !throttle(core, bytes) {

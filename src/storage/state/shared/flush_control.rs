@@ -39,6 +39,8 @@ struct ControlState {
     expedited: bool,
 
     compacting: bool,
+    /// The revision up to which history is gone once `compacting` is false.
+    removal_target: u64,
     /// When the flusher began its current step of compaction.
     step_began: Option<Instant>,
     stopping: bool,
@@ -90,14 +92,26 @@ impl FlushControl {
         self.wake.notify_one();
     }
 
-    /// Sets whether compacted versions are left to remove.
-    pub(crate) fn set_compacting(&self, compacting: bool) {
-        self.lock().compacting = compacting;
+    /// Sets whether compacted versions up to the revision `target` are left to remove.
+    pub(crate) fn set_compacting(&self, compacting: bool, target: u64) {
+        let mut state = self.lock();
+        (state.compacting, state.removal_target) = (compacting, target);
         self.wake.notify_one();
     }
 
-    pub(crate) fn is_compacting(&self) -> bool {
-        self.lock().compacting
+    /// Resumes the removal if it has stopped short of the revision `removable`.
+    pub(crate) fn compact_to(&self, removable: u64) {
+        let mut state = self.lock();
+        if state.removal_target < removable {
+            state.compacting = true;
+            self.wake.notify_one();
+        }
+    }
+
+    /// Returns whether versions up to the revision `compacted` may be left to remove.
+    pub(crate) fn is_compacting(&self, compacted: u64) -> bool {
+        let state = self.lock();
+        state.compacting || state.removal_target < compacted
     }
 
     /// Tells the flusher to exit. Returns false if that was already requested.
@@ -205,7 +219,7 @@ mod tests {
     #[test]
     fn stopping_comes_first_and_compacting_last() {
         let control = FlushControl::default();
-        control.set_compacting(true);
+        control.set_compacting(true, 1);
         assert_eq!(control.wait(LONG), Work::Compact);
         control.changed(true);
         assert_eq!(control.wait(LONG), Work::Flush);
@@ -218,7 +232,7 @@ mod tests {
     #[test]
     fn compaction_continues_beside_writes_until_their_flush_is_due() {
         let control = FlushControl::default();
-        control.set_compacting(true);
+        control.set_compacting(true, 1);
         control.changed(false);
         assert_eq!([control.wait(LONG), control.wait(LONG)], [Work::Compact; 2]);
         control.changed(true);

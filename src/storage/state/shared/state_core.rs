@@ -5,6 +5,11 @@
 //! contents, `sessions`.
 //!
 //! `head` is held only for microseconds, to publish the changes of one command or to create a view.
+//!
+//! The access tables, the node registry, the peer addresses and the staged deletes are sent under
+//! the lock of `head`, so they are never older than a view. A subscriber must therefore not call the
+//! store while it borrows one of them. `durable` and `applied` are sent afterwards, without that
+//! lock, and may be older than a view.
 
 mod background;
 mod measurements;
@@ -70,8 +75,6 @@ pub(crate) struct StateCore {
     slow_batches: AtomicU32,
     /// How long the last step of a staged delete took to be applied, in microseconds.
     delete_step_us: AtomicU64,
-    /// The compact revision that the flusher has last seen.
-    removed_revision: AtomicU64,
     pins: HistoryPins,
     open_views: Budget,
     /// The number of keys put since startup.
@@ -82,7 +85,7 @@ pub(crate) struct StateCore {
     /// The last snapshot file. Locked while the next is written.
     last_export: tokio::sync::Mutex<WeakSnapshotFile>,
 
-    applying: tokio::sync::Mutex<RecentKeys>,
+    applying: Arc<tokio::sync::Mutex<RecentKeys>>,
     /// Lets the flusher freeze the changes between two entries. The value is `None` if there are no
     /// changes.
     entry_barrier: EntryBarrier<Option<Frozen>>,
@@ -137,7 +140,6 @@ impl StateCore {
             measured: Default::default(),
             slow_batches: Default::default(),
             delete_step_us: Default::default(),
-            removed_revision: Default::default(),
             pins,
             open_views: Default::default(),
             keys_put: Default::default(),
@@ -214,8 +216,8 @@ impl StateCore {
     }
 
     /// Takes the apply lock, which also guards apply's cache of recent keys.
-    pub(crate) async fn lock_apply(&self) -> tokio::sync::MutexGuard<'_, RecentKeys> {
-        self.applying.lock().await
+    pub(crate) async fn lock_apply(&self) -> tokio::sync::OwnedMutexGuard<RecentKeys> {
+        Arc::clone(&self.applying).lock_owned().await
     }
 
     /// Takes the lock for writing a snapshot file, which guards the handle of the last one.
@@ -272,8 +274,7 @@ impl StateCore {
         }
     }
 
-    /// Begins an entry whose commands are published one by one. Nothing is frozen until
-    /// [`end_entry`](Self::end_entry).
+    /// Begins to publish an entry. Nothing is frozen until [`end_entry`](Self::end_entry).
     pub(crate) fn begin_entry(&self) -> EntryGuard<'_, Option<Frozen>> {
         self.entry_barrier.begin()
     }

@@ -1,7 +1,6 @@
 //! Starts, wakes and stops the flusher and the scrub, and tracks the flusher's compaction.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -99,9 +98,9 @@ impl StateCore {
     ) -> Option<u64> {
         loop {
             let removable = self.pins.limit(compacted);
-            self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
+            let is_pending = removable.and_then(|it| progress.pending(it)).is_some();
             let removed = if progress.complete { progress.target } else { 0 };
-            self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
+            self.control.set_compacting(is_pending, removable.unwrap_or(removed));
             // If a pin was released meanwhile, this may have overwritten its request to resume.
             if self.pins.limit(compacted) == removable {
                 return removable;
@@ -112,14 +111,14 @@ impl StateCore {
     /// Returns whether compacted history is still being removed from the disk.
     pub(crate) fn is_compacting(&self) -> bool {
         let compacted = self.head().position.removable_revision();
-        self.control.is_compacting() || self.removed_revision.load(Ordering::Relaxed) < compacted
+        self.control.is_compacting(compacted)
     }
 
     /// Makes the flusher remove compacted history that is no longer pinned.
     pub(crate) fn remove_unpinned(&self) {
         let removable = self.pins.limit(self.head().position.removable_revision());
-        if Some(self.removed_revision.load(Ordering::Relaxed)) < removable {
-            self.control.set_compacting(true);
+        if let Some(removable) = removable {
+            self.control.compact_to(removable);
         }
     }
 

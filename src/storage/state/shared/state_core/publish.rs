@@ -16,10 +16,12 @@ use crate::types::KeyRange;
 
 impl StateCore {
     /// Adds changes to the memtable and the in-memory tables, and returns the memory that they
-    /// take. Readers see them once the lock of `head` is released.
+    /// take. A reader sees all of them or none.
     pub(crate) fn add_changes(&self, head: &mut Head, changes: Vec<Change>) -> usize {
         let active = Arc::clone(&head.active);
         let mut contents = active.write();
+        // Leases are read without the lock of `head`, so their lock is held to the last change.
+        let mut sessions = self.sessions.write();
         let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
         for change in changes {
             update_caches(head, &change);
@@ -27,7 +29,7 @@ impl StateCore {
                 Change::SetRevision(revision) => head.position.revision = *revision,
                 Change::Compact(revision) => head.position.compact_revision = *revision,
                 Change::RecordResponse { client, recorded } => {
-                    self.sessions.write().record(*client, recorded.clone());
+                    sessions.record(*client, recorded.clone());
                 }
                 Change::SetSessionCutoff { before_ms } => {
                     head.position.forgotten.sessions_before_ms = *before_ms;
@@ -36,16 +38,16 @@ impl StateCore {
                     head.position.forgotten.signatures_through_seconds = *through_seconds;
                 }
                 Change::RecordSignature { key, kept } => {
-                    self.sessions.write().signatures.record(*key, kept);
+                    sessions.signatures.record(*key, kept);
                 }
-                Change::ForgetSignature(key) => self.sessions.write().signatures.forget(key),
-                Change::ExpireSession(client) => self.sessions.write().expire(*client),
+                Change::ForgetSignature(key) => sessions.signatures.forget(key),
+                Change::ExpireSession(client) => sessions.expire(*client),
                 Change::SetLease { .. }
                 | Change::RenewLeases { .. }
                 | Change::RemoveLease(_)
                 | Change::AttachKey { .. }
                 | Change::DetachKey { .. } => {
-                    bytes += contents.push_leases(self.sessions.write().leases.take(&change));
+                    bytes += contents.push_leases(sessions.leases.take(&change));
                 }
                 Change::SetMember { node_id, address, client_addr } => {
                     let (address, client_addr) = (address.clone(), client_addr.clone());
@@ -76,6 +78,7 @@ impl StateCore {
             }
             bytes += contents.push(change);
         }
+        drop(sessions);
         if deletes_changed {
             self.deletes.send_modify(|deletes| {
                 deletes.open = Arc::clone(&head.position.deletes);
@@ -126,15 +129,16 @@ impl StateCore {
         let old_head = std::mem::replace(&mut *head, next);
         let old_sessions = std::mem::replace(&mut *self.sessions.write(), sessions);
         self.unflushed_bytes.give_back(self.unflushed_bytes());
-        // Whoever sees a revision must also see its unfinished deletes.
         let deletes = Arc::clone(&head.position.deletes);
         self.deletes.send_modify(|known| known.open = deletes);
-        self.applied.send_replace(head.position.published());
         self.access.send_replace(Arc::clone(&head.access));
-        self.durable.send_replace(head.position.applied);
         self.peer_addrs.send_replace(head.peer_addrs());
         self.node_registry.send_replace(Arc::clone(&head.node_registry));
+        let applied = head.position.published();
         drop(head);
+        // Whoever sees a position must also see everything that it led to.
+        self.durable.send_replace(applied.log_id);
+        self.applied.send_replace(applied);
         // Drop these outside the lock, because that may close the old environment and frees large
         // tables.
         drop((old_head, old_sessions));
