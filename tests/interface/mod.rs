@@ -24,6 +24,8 @@ use std::{env, fs};
 
 use program::Program;
 
+use crate::support::launch::PROGRAM;
+
 /// Lines of a list. The first word of each is its kind.
 type Entries = BTreeSet<String>;
 
@@ -113,18 +115,25 @@ fn a_removed_or_retyped_field_is_detected() {
     assert_eq!(lost(&before, &after), ["x .a[].b number", "x .d number", "x .e null"]);
 }
 
+/// Without the variables above, it checks the recording of this build and writes nothing.
 #[tokio::test]
-#[ignore = "writes the list of a release"]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn record() {
-    let variable = |name| env::var(name).expect(name);
-    let source = PathBuf::from(variable("RELEASE_SOURCE")).join("src");
-    let mut program = Program::new(variable("RELEASE_BINARY").as_ref());
+    let variable = |name, default: &str| PathBuf::from(env::var_os(name).unwrap_or(default.into()));
+    let source = variable("RELEASE_SOURCE", env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut program = Program::new(&variable("RELEASE_BINARY", PROGRAM));
     let mut found = arguments::in_help(&program).await;
     let hidden = arguments::HIDDEN.iter().map(|line| format!("cli {line}"));
     found.extend(arguments::accepted(&program, hidden.collect()).await);
     found.extend(settings::observe(&program).await);
     found.extend(metrics::declared(&source));
     found.extend(observe_cluster(&mut program, &http::declared_etcd_routes(&source)).await);
+    let Ok(name) = env::var("RELEASE_NAME") else {
+        return assert_kept(
+            &["flag-env", "setting", "output", "http", "etcd", "catalogue"],
+            &found,
+        );
+    };
     let text: String = found.into_iter().map(|entry| entry + "\n").collect();
-    fs::write(format!("{LISTS}/{}.txt", variable("RELEASE_NAME")), text).unwrap();
+    fs::write(format!("{LISTS}/{name}.txt"), text).unwrap();
 }

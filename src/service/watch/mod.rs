@@ -213,7 +213,7 @@ impl Watcher {
         } else {
             self.session.catch_up(true, deadline).await?;
         }
-        let revision = self.backend().raft.applied_revision();
+        let revision = self.backend().raft.visible_revision();
         let mut watches = self.watches.lock().await;
         Ok(create.into_iter().map(|create| self.add(&mut watches, create, revision)).collect())
     }
@@ -245,7 +245,7 @@ impl Watcher {
     pub fn report(&self) {
         // Repeated requests must not keep moving the goal of a node that lags.
         if !self.report_requested.load(Ordering::Acquire) {
-            self.progress_min.store(self.backend().raft.applied_revision(), Ordering::Relaxed);
+            self.progress_min.store(self.backend().raft.visible_revision(), Ordering::Relaxed);
             self.report_requested.store(true, Ordering::Release);
         }
         self.ready.notify.notify_one();
