@@ -1,9 +1,6 @@
 //! Commands that read an old snapshot file or a stopped node's directory.
 
-use std::process::Output;
-
 use chainfire::wait::wait_for;
-use serde_json::Value;
 
 use crate::releases::expected::{assert_contents, assert_password};
 use crate::releases::ports::address;
@@ -99,33 +96,30 @@ fn an_archive_of_0_5_is_restored_and_continued() {
     restore_and_continue_archive("07de2a6-archived");
 }
 
-/// Asks for the status of an archive a millisecond before its last write. Also returns the revision
-/// of that write.
-fn status_before_the_end(fixture: &str) -> (Output, u64) {
-    let site = UnpackedFixture::unpack(fixture);
+#[test]
+fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
+    let site = UnpackedFixture::unpack("9422d78-archived");
     let url = format!("file://{}", site.path("archive").display());
     let end = site.run('a', &format!("snapshot list {url}"))["ranges"][0]["to"].take();
     let since_1970 = std::time::Duration::from_millis(end["time_ms"].as_u64().expect("a time") - 1);
     let time = humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since_1970);
     let line =
         format!("snapshot status {url} --cluster-key keys/cluster-key.toml --to-time {time}");
-    (site.attempt('a', "none", &line), end["revision"].as_u64().expect("a revision"))
-}
-
-#[test]
-fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
-    let (output, last) = status_before_the_end("9422d78-archived");
-    let error = String::from_utf8_lossy(&output.stderr);
-    let expected = format!("and revision {last}, and writes from before");
+    let output = site.attempt('a', "none", &line);
+    let (error, expected) = (
+        String::from_utf8_lossy(&output.stderr),
+        format!("and revision {}, and writes from before", end["revision"]),
+    );
     assert!(!output.status.success() && error.contains(&expected), "{error}");
 }
 
+/// The time is inside an object of the archive, and the revision is the one that release 0.5 selects.
 #[test]
 fn a_time_among_the_writes_of_0_5_selects_the_write_before_it() {
-    let (output, last) = status_before_the_end("07de2a6-archived");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let status: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert_eq!(status["revision"], last - 1);
+    let site = UnpackedFixture::unpack("07de2a6-archived");
+    let url = format!("file://{}", site.path("archive").display());
+    let options = "--cluster-key keys/cluster-key.toml --to-time 2027-01-03T14:04:21Z";
+    assert_eq!(site.run('a', &format!("snapshot status {url} {options}"))["revision"], 22);
 }
 
 #[test]
