@@ -14,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::harness::{
-    Cluster, FailpointHolds, Node, chainfire, put_concurrently, root_credentials, sleep_for,
+    Cluster, FailpointHolds, Node, chainfire, put_concurrently, sleep_for,
 };
 use crate::cluster::join::{metric, put_all};
 
@@ -97,17 +97,6 @@ fn occupied(path: &Path) -> u64 {
     }
 }
 
-/// Returns a client that never resends a write. A rejection after a timed-out attempt would leave
-/// the outcome unknown.
-fn patient_client(cluster: &Cluster) -> Client {
-    let client = Client::builder()
-        .endpoints(cluster.nodes.iter().map(|node| node.client.to_string()))
-        .credentials(&root_credentials())
-        .timeout(Duration::from_secs(60))
-        .attempt_timeout(Duration::from_secs(60));
-    client.build().expect("the addresses are valid")
-}
-
 /// Puts keys of 200 bytes with values of one byte, until `keys` are written or a write is refused.
 /// Returns how many exist then.
 async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
@@ -133,7 +122,7 @@ async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
 async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_the_values() {
     join_all([false, true].map(async |is_random| {
         let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
-        let client = patient_client(&cluster);
+        let client = cluster.patient_client();
         let keys =
             under_changing_leaders(&cluster, put_long_keys(&client, is_random, 20_000)).await;
         assert!((2_000..20_000).contains(&keys), "{keys} keys");
@@ -155,7 +144,7 @@ async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_th
 async fn writes_resume_after_deleting_long_keys_among_short_ones() {
     join_all([1_000, 1_900, 1_969].map(async |digits| {
         let cluster = start("[storage]\nquota_bytes = 3145728\n");
-        let (client, mut random) = (patient_client(&cluster), StdRng::seed_from_u64(7));
+        let (client, mut random) = (cluster.patient_client(), StdRng::seed_from_u64(7));
         assert_eq!(put_long_keys(&client, false, 4_608).await, 4_608);
         let fill = async {
             loop {
@@ -238,7 +227,7 @@ async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_re
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     cluster.nodes[..2].iter().for_each(Node::wait_ready);
-    let client = patient_client(&cluster);
+    let client = cluster.patient_client();
     let refusal = fill_store(&client).await;
     assert!(refusal.contains("the disk of node 3") && !refusal.contains("quota"), "{refusal}");
     cluster.nodes[2].start();
@@ -267,7 +256,7 @@ async fn a_member_stops_replaying_before_its_disk_is_full_and_catches_up_once_th
     cluster.start_all();
     cluster.wait_converged().await;
     cluster.nodes[2].kill();
-    let client = patient_client(&cluster);
+    let client = cluster.patient_client();
     put_all(&client, 80, 256 << 10).await;
     set_disk(&mut cluster.nodes[2], 32 * MIB);
     cluster.nodes[2].start();
@@ -289,7 +278,7 @@ async fn other_files_stop_writes_only_on_the_disks_of_a_majority() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| set_disk(node, 24 * MIB));
     cluster.start_all();
-    let (client, leader) = (patient_client(&cluster), cluster.leader().await);
+    let (client, leader) = (cluster.patient_client(), cluster.leader().await);
     let followers = [1, 2].map(|offset| (leader + offset) % 3);
     let wait_short = async |index| {
         let status = async || cluster.status_of(index).await.filter(|it| it.space.is_short());
@@ -343,7 +332,7 @@ async fn the_commands_report_a_full_store_and_its_cause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_every_second_key_and_defragmenting_frees_about_half() {
     let cluster = Cluster::start(3);
-    let (client, key) = (patient_client(&cluster), |number| format!("k/{number:04}"));
+    let (client, key) = (cluster.patient_client(), |number| format!("k/{number:04}"));
     put_concurrently(&client, (0..2_048).map(|number| (key(number), vec![7; 900]))).await;
     let defragment = async |index| {
         cluster.wait_converged().await;

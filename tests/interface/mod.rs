@@ -127,7 +127,8 @@ async fn record() {
     found.extend(arguments::accepted(&program, hidden.collect()).await);
     found.extend(settings::observe(&program).await);
     found.extend(metrics::declared(&source));
-    found.extend(observe_cluster(&mut program, &http::declared_etcd_routes(&source)).await);
+    let routes = &http::declared_etcd_routes(&source) | &released(&["etcd"]);
+    found.extend(observe_cluster(&mut program, &routes).await);
     let Ok(name) = env::var("RELEASE_NAME") else {
         return assert_kept(
             &["flag-env", "setting", "output", "http", "etcd", "catalogue"],

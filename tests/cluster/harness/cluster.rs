@@ -103,6 +103,17 @@ impl Cluster {
         client.expect("the addresses are valid")
     }
 
+    /// Returns a client that resends no write for being slow. A rejection after a timed-out attempt
+    /// would leave the outcome unknown.
+    pub fn patient_client(&self) -> Client {
+        let client = Client::builder()
+            .endpoints(self.nodes.iter().map(|node| node.client.to_string()))
+            .credentials(&root_credentials())
+            .timeout(Duration::from_secs(60))
+            .attempt_timeout(Duration::from_secs(60));
+        client.build().expect("the addresses are valid")
+    }
+
     /// A client that uses only the node at `index` and does not follow the leader.
     pub fn client_of(&self, index: usize) -> Client {
         client_of(&self.nodes[index], WAIT_MAX)
