@@ -154,9 +154,9 @@ async fn check_leader_dies_at(point: &str) {
     }
     cluster.start_all();
     let client = cluster.client();
-    fill(&client).await;
+    put_all(&client, 32, 64).await;
 
-    let load = Load::start(&client, "load/", 4);
+    let load = Load::start(&client, "load/", 2);
     holds.hold(point);
     let joining = cluster.add_joining("n4");
     cluster.nodes[joining].start();

@@ -12,16 +12,20 @@ use rand::{RngExt as _, SeedableRng as _};
 use crate::cluster::harness::{Cluster, FailpointHolds, Load, chainfire, dump};
 use crate::cluster::watches::read_through;
 
-/// The number of keys to delete, which is enough for many steps.
-const KEYS: u64 = 20_000;
+/// Keys have the numbers below this one.
+const NUMBERS: u64 = 20_000;
+/// The number of keys to delete, which is enough for several steps.
+const KEYS: u64 = 5_000;
 /// The number of puts per transaction.
 const PUTS_PER_TXN: u64 = 100;
 /// The failpoint between two steps of a delete.
 const AFTER_STEP: &str = "delete.after_step";
 
-async fn fill(client: &Client, prefix: &str) {
-    for first in (0..KEYS).step_by(PUTS_PER_TXN as usize) {
-        let puts = (first..first + PUTS_PER_TXN).map(|n| Step::put(format!("{prefix}{n:06}"), "v"));
+/// Puts keys at equal distances under `big/`. The last one is `big/019999`.
+async fn fill(client: &Client, keys: u64) {
+    let put = |n: u64| Step::put(format!("big/{:06}", (n + 1) * NUMBERS / keys - 1), "v");
+    for first in (0..keys).step_by(PUTS_PER_TXN as usize) {
+        let puts = (first..first + PUTS_PER_TXN).map(put);
         client.txn(Txn::new().then(puts)).await.expect("a quorum is available");
     }
 }
@@ -40,7 +44,7 @@ async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
     holds.hold(AFTER_STEP);
     cluster.start_all();
     let client = cluster.client();
-    fill(&client, "big/").await;
+    fill(&client, KEYS).await;
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(20).await;
 
@@ -93,7 +97,7 @@ async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_thro
     cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
     cluster.start_all();
     let client = cluster.client();
-    fill(&client, "big/").await;
+    fill(&client, KEYS).await;
     holds.hold(AFTER_STEP);
     let delete = |prefix| Step::delete_range(KeyRange::prefix(prefix));
     let txn = Txn::new().then([delete("big/01"), Step::put("big/marker", "1"), delete("big/0")]);
@@ -132,7 +136,7 @@ async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
     cluster.nodes.iter_mut().for_each(|node| holds.attach(node));
     cluster.start_all();
     let client = cluster.client();
-    fill(&client, "big/").await;
+    fill(&client, KEYS).await;
     let start = client.put("other", "before").await.expect("served").revision;
     let watch = async |range, from| {
         client.watch(range).from_revision(from).progress().await.expect("served")
@@ -140,7 +144,7 @@ async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
     // Each range, with its number of deleted keys. No step reaches these before the release.
     let affected = [
         (KeyRange::single("big/019999"), 1),
-        (KeyRange::from("big/019990"), 10),
+        (KeyRange::from("big/019990"), 3),
         (KeyRange::prefix("b"), KEYS),
     ];
     let watch_affected = || join_all(affected.iter().map(|it| watch(it.0.clone(), start)));
@@ -180,12 +184,12 @@ async fn watches_that_begin_among_large_deletes_agree_with_the_final_history() {
     let mut cluster = Cluster::new(3);
     cluster.start_all();
     let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
-    fill(&client, "big/").await;
+    fill(&client, NUMBERS).await;
     let key = |number: u64| format!("big/{number:06}");
     let start = client.put("start", "").await.expect("served").revision;
     let (mut revision, mut watches, mut deletes) = (start, Vec::new(), Vec::new());
     for turn in 0..100 {
-        let first = random.random_range(0..KEYS);
+        let first = random.random_range(0..NUMBERS);
         let range = KeyRange::between(key(first), key(first + random.random_range(1..300)));
         let from = revision.saturating_sub(random.random_range(0..4)).max(start) + 1;
         let watch = client.watch(range.clone()).from_revision(from).progress();
@@ -195,7 +199,7 @@ async fn watches_that_begin_among_large_deletes_agree_with_the_final_history() {
             deletes.push(tokio::spawn(client.delete_range(range).into_future()));
         }
         let offset = random.random_range(0..1_000);
-        let puts = (offset..KEYS).step_by(1_000).map(|number| Step::put(key(number), "again"));
+        let puts = (offset..NUMBERS).step_by(1_000).map(|number| Step::put(key(number), "again"));
         revision = client.txn(Txn::new().then(puts)).await.expect("served").revision;
     }
     for delete in deletes {

@@ -8,6 +8,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use chainfire::consensus::RaftEntry;
 use chainfire::failpoint;
@@ -75,11 +76,18 @@ fn command_at(index: u64) -> LogCommand {
 
 /// The state after every entry up to `last`.
 fn expected(last: Option<u64>) -> MemoryView {
-    let mut model = MemoryView::new();
-    for index in 0..last.map_or(0, |last| last + 1) {
-        for command in commands_at(index) {
-            model.apply(&command);
-        }
+    // Every check of a long history begins with the same entries.
+    static LONG: LazyLock<MemoryView> =
+        LazyLock::new(|| applied(MemoryView::new(), 0..UNCOMPACTED.end));
+    match last.map_or(0, |last| last + 1) {
+        end if end >= UNCOMPACTED.end => applied(LONG.clone(), UNCOMPACTED.end..end),
+        end => applied(MemoryView::new(), 0..end),
+    }
+}
+
+fn applied(mut model: MemoryView, entries: std::ops::Range<u64>) -> MemoryView {
+    for command in entries.flat_map(commands_at) {
+        model.apply(&command);
     }
     model
 }
