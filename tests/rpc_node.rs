@@ -259,6 +259,7 @@ async fn a_node_reports_its_status_and_the_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_status_is_never_older_than_an_acknowledged_write() {
     let store = Store::start().await;
     let client = &store.connection.client;

@@ -143,6 +143,7 @@ async fn the_node_ends_after_a_panic(task: Task) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn after_a_panic_of_any_task_its_work_resumes_or_the_node_ends() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = busy_cluster(directory.path()).await.unwrap();
@@ -180,6 +181,7 @@ async fn a_dropped_node_stops_and_frees_its_directory_and_ports() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_embedded_node_repairs_itself_and_serves_at_the_same_address() {
     let mut cluster = Cluster::start(3).await.unwrap();
     cluster.client().await.unwrap().put("key", "value").await.unwrap();

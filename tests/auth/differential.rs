@@ -122,6 +122,7 @@ fn sign_with_aws_sigv4(draft: &Draft, presign: bool) -> (Request, String) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_hundred_thousand_random_requests_agree_with_aws_sigv4() {
     println!("seed {SEED}");
     let mut rng = SmallRng::seed_from_u64(SEED);

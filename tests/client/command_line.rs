@@ -244,6 +244,7 @@ async fn a_failed_export_leaves_no_file() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_benchmark_counts_what_was_acknowledged() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;

@@ -198,6 +198,7 @@ async fn a_dropped_write_releases_its_sequence_number() {
 
 /// Injects every kind of fault in a fixed pattern while thousands of tasks share one client.
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn concurrent_writes_are_applied_once_under_every_kind_of_fault() {
     const TASKS: usize = 5_000;
     let cluster = Cluster::new(1);

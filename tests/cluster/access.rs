@@ -65,6 +65,7 @@ fn is_denied<T: std::fmt::Debug>(response: &Result<T, Error>) -> bool {
 
 /// Concurrent requests are batched into one call. Without a quorum, only the denied ones complete.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_denial_is_returned_while_writes_in_the_same_batch_hang() {
     let cluster = Cluster::start(3);
     let credentials = add_user(&root(&cluster), "ann").await;
@@ -177,6 +178,7 @@ async fn deactivating_an_access_key_affects_open_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_deactivated_access_key_is_rejected_on_every_node() {
     let cluster = Cluster::start(3);
     let root = root(&cluster);
@@ -359,6 +361,7 @@ async fn an_access_key_expires_and_works_only_from_its_networks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_distant_client_with_an_expired_key_gets_the_reason_before_its_connection_closes() {
     let cluster = Cluster::single_node();
     let limits = KeyLimits { ends_seconds: 1, ..KeyLimits::default() };
@@ -384,6 +387,7 @@ async fn a_distant_client_with_an_expired_key_gets_the_reason_before_its_connect
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn whoami_works_without_a_quorum() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;

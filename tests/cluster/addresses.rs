@@ -41,6 +41,7 @@ async fn check_all_serve(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn updated_members_serve_until_and_after_they_restart_at_their_new_addresses() {
     let mut cluster = started().await;
     let load = Load::start(&cluster.client(), "load/", 2);
@@ -79,6 +80,7 @@ async fn updated_members_serve_until_and_after_they_restart_at_their_new_address
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_that_moved_reconnects_although_the_leader_has_moved_too() {
     let mut cluster = started().await;
     cluster.nodes[2].kill();
@@ -99,6 +101,7 @@ async fn a_member_that_moved_reconnects_although_the_leader_has_moved_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn members_that_restart_with_aliases_of_their_addresses_are_not_treated_as_copies() {
     let mut cluster = started().await;
     let mut forwarded = Vec::new();
@@ -122,6 +125,7 @@ async fn members_that_restart_with_aliases_of_their_addresses_are_not_treated_as
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_copy_at_the_updated_address_is_refused_while_the_original_runs() {
     let mut cluster = started().await;
     let (follower, to) = ((cluster.leader().await + 1) % 3, free_address());

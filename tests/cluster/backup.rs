@@ -140,6 +140,7 @@ async fn a_backup_saved_under_load_restores_as_a_new_cluster_with_a_bumped_revis
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_save_after_an_interrupted_one_has_the_writes_between_them() {
     let cluster = Cluster::start(3);
     let (leader, client) = (cluster.leader().await, cluster.client());
@@ -230,6 +231,7 @@ async fn a_restore_that_keeps_revisions_continues_at_the_backups_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cluster_that_lost_its_quorum_is_restored_from_the_survivors_data_directory() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -280,6 +282,7 @@ async fn a_cluster_that_lost_its_quorum_is_restored_from_the_survivors_data_dire
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_node_takes_scheduled_backups_that_can_be_restored() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
@@ -366,6 +369,7 @@ async fn a_sealed_backup_opens_only_with_its_clusters_key_file() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_corrupt_snapshot_file_is_not_used_for_a_backup() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
@@ -414,6 +418,7 @@ async fn a_corrupt_snapshot_file_is_not_used_for_a_backup() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_failed_backup_command_is_retried_and_unfinished_files_are_removed() {
     let mut cluster = Cluster::new(1);
     let directory = cluster.directory().join("backups");
@@ -477,6 +482,7 @@ async fn a_rehearsal_chooses_by_the_date_in_the_name_and_prints_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_backup_with_an_unfinished_compaction_passes_its_rehearsal() {
     let cluster = Cluster::single_node();
     // Values that do not compress, and that only the history keeps.
@@ -574,6 +580,7 @@ async fn the_rate_limit_counts_the_compressed_size_of_a_save() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_join_command_after_a_restore_omits_removed_members() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;

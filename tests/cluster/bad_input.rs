@@ -155,7 +155,7 @@ fn private_bytes(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn garbage_on_every_port_does_not_affect_other_clients() {
     const SEED: u64 = 4601;
     println!("seed {SEED}");

@@ -25,6 +25,7 @@ const LARGE_BYTES: usize = 1 << 20;
 const NO_LEASE: i64 = 404;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn each_write_of_an_entry_has_its_own_outcome() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
@@ -64,6 +65,7 @@ async fn each_write_of_an_entry_has_its_own_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;

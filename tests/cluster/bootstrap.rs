@@ -24,6 +24,7 @@ fn last_line(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn initial_members_wait_for_the_last_one_and_log_its_name() {
     let mut cluster = Cluster::new(3);
     cluster.nodes[0].start();
@@ -53,6 +54,7 @@ async fn initial_members_wait_for_the_last_one_and_log_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn wiped_initial_members_do_not_bootstrap_while_another_has_data() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("put");

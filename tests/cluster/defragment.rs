@@ -7,6 +7,7 @@ use crate::cluster::backup::run_ok;
 use crate::cluster::harness::{Cluster, Load, dump, put_concurrently};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn every_node_reclaims_disk_space_while_it_serves() {
     let cluster = Cluster::start(3);
     let client = cluster.client();

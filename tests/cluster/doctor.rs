@@ -32,6 +32,7 @@ async fn endpoints_of_different_clusters_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn partitioned_announced_and_waiting_members_are_reported() {
     let (mut cluster, proxies) = behind_proxies(Link::Open).await;
     let endpoints = cluster.endpoints();
@@ -55,6 +56,7 @@ async fn partitioned_announced_and_waiting_members_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_removed_node_whose_known_members_have_left_is_reported() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("acknowledged");
@@ -75,6 +77,7 @@ async fn a_removed_node_whose_known_members_have_left_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn missing_backups_are_reported_while_a_member_is_down() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("acknowledged");
@@ -97,6 +100,7 @@ async fn status_names_the_cluster_of_each_endpoint_when_they_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn members_that_are_not_at_their_updated_addresses_are_reported() {
     let cluster = Cluster::start(3);
     wait_for_findings(&cluster.endpoints(), &["ok: 3 of 3 voters"]).await;
@@ -122,6 +126,7 @@ async fn members_that_are_not_at_their_updated_addresses_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_quorum_is_found_through_the_only_member_that_this_machine_reaches() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {

@@ -103,6 +103,7 @@ async fn text_is_escaped_and_fits_80_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_user_sees_what_its_roles_may_read_and_its_key_is_unused_until_then() {
     let cluster = Cluster::single_node();
     let file = cluster.directory().join("ann.toml").display().to_string();

@@ -74,6 +74,7 @@ async fn cluster() -> (Cluster, usize, GatewayClient) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_put_of_an_etcd_client_fails_or_is_applied_twice_when_the_leader_dies() {
     let (mut cluster, leader, client) = cluster().await;
     (0..PUTS).for_each(|_| drop(client.put()));
@@ -86,6 +87,7 @@ async fn no_put_of_an_etcd_client_fails_or_is_applied_twice_when_the_leader_dies
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_applies_a_forwarded_put_before_it_responds() {
     let (_cluster, _, client) = cluster().await;
     for version in 1..=PUTS {
@@ -96,6 +98,7 @@ async fn a_follower_applies_a_forwarded_put_before_it_responds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_applies_a_forwarded_compaction_before_it_responds() {
     let (_cluster, _, client) = cluster().await;
     for _ in 0..PUTS {

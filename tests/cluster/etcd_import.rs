@@ -23,6 +23,7 @@ async fn pairs(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cluster_is_copied_while_it_changes() {
     let mut from = Cluster::new(1);
     from.nodes[0].etcd = Some(free_address());

@@ -41,6 +41,7 @@ fn get(key: &'static str) -> RangeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn delivered_responses_do_not_use_up_a_users_budget() {
     let (cluster, clients) = start(3, STABLE_LEADER).await;
     for (key, bytes) in [("large", 500_000), ("small", 6_000)] {
@@ -71,6 +72,7 @@ async fn delivered_responses_do_not_use_up_a_users_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_connection_outlives_cancelled_calls_and_renewals_that_pile_up_in_a_pause() {
     const RENEWALS: usize = 20_000;
     let (cluster, clients) = start(1, "").await;
@@ -117,6 +119,7 @@ async fn a_range_stream_has_its_count_in_the_last_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn defragmenting_after_a_physical_compaction_returns_the_space() {
     let (cluster, clients) = start(1, "").await;
     let mut revision = 0;

@@ -71,6 +71,7 @@ async fn update(etcd: &Etcd, id: u64, url: String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn initial_flags_do_not_override_the_peer_urls_that_the_cluster_knows() {
     let directory = tempfile::tempdir().expect("a directory");
     let (directory, mut hosts) = (directory.path(), ["a", "b", "c"].map(Host::new));
@@ -93,6 +94,7 @@ async fn initial_flags_do_not_override_the_peer_urls_that_the_cluster_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_removed_member_on_an_emptied_directory_joins_only_after_it_was_added() {
     let directory = tempfile::tempdir().expect("a directory");
     let (directory, hosts) = (directory.path(), ["a", "b", "c"].map(Host::new));

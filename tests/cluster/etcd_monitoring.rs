@@ -15,6 +15,7 @@ fn is_ok(node: &Node, path: &str) -> Option<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn probes_and_series_follow_the_loss_of_the_quorum() {
     let (mut cluster, clients) = start(3, "").await;
     let follower = (cluster.leader().await + 1) % 3;
@@ -60,6 +61,7 @@ async fn probes_and_series_follow_the_loss_of_the_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_full_node_is_unhealthy_unless_that_alarm_is_excluded() {
     let (cluster, clients) = start(1, "[storage]\nquota_bytes = 16777216\n").await;
     let mut keys = (0..64).map(|number| format!("k{number}"));

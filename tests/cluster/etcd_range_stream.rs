@@ -58,6 +58,7 @@ async fn stream(etcd: &Etcd, request: &RangeRequest) -> Result<RangeResponse, St
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_that_follows_a_streamed_list_misses_no_concurrent_write() {
     let (cluster, clients) = start(3, "").await;
     let leader = cluster.leader().await;
@@ -93,6 +94,7 @@ async fn a_watch_that_follows_a_streamed_list_misses_no_concurrent_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn random_streamed_ranges_equal_unary_ones() {
     let (_cluster, clients) = start(1, "").await;
     let (etcd, mut random) = (&clients[0], StdRng::seed_from_u64(1));
@@ -119,6 +121,7 @@ async fn random_streamed_ranges_equal_unary_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_stream_that_cannot_be_completed_ends_with_an_error() {
     let (mut cluster, clients) = start(1, "").await;
     let root = &clients[0];

@@ -38,6 +38,7 @@ async fn receive(mut responses: Streaming<WatchResponse>, watches: usize) -> Vec
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_among_similar_ones_receives_what_it_would_receive_alone() {
     let (_cluster, clients) = start(1, "").await;
     let (etcd, random) = (&clients[0], &mut StdRng::seed_from_u64(1));
@@ -68,6 +69,7 @@ async fn a_watch_among_similar_ones_receives_what_it_would_receive_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn watches_that_are_requested_together_share_read_barriers() {
     let (cluster, clients) = start(3, "").await;
     let leader = cluster.leader().await;

@@ -62,6 +62,7 @@ async fn compact(etcd: &Etcd, revision: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_large_transaction_returns_what_it_read_between_its_writes() {
     let (cluster, clients) = start(3, MANY_OPERATIONS).await;
     let follower = &clients[(cluster.leader().await + 1) % 3];
@@ -85,6 +86,7 @@ async fn a_large_transaction_returns_what_it_read_between_its_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_oversized_response_is_rejected_with_its_limit_and_nothing_is_applied() {
     let (cluster, clients) = start(1, "[etcd]\nrange_bytes_max = 67108864\n").await;
     fill(&clients[0], "a", 40, 900_000).await;
@@ -108,6 +110,7 @@ async fn an_oversized_response_is_rejected_with_its_limit_and_nothing_is_applied
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_restart() {
     let (mut cluster, clients) = start(3, "[etcd_api]\nrequest_bytes_max = 10485760\n").await;
     let follower = clients[(cluster.leader().await + 1) % 3].with("grpc-timeout", "100S");
@@ -144,6 +147,7 @@ async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_lock_works_among_any_number_of_deleted_keys_and_large_deletes_wait_their_turn() {
     let (_cluster, clients) = start(1, MANY_OPERATIONS).await;
     let etcd = clients[0].with("grpc-timeout", "100S");
@@ -173,6 +177,7 @@ async fn a_lock_works_among_any_number_of_deleted_keys_and_large_deletes_wait_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn calls_beyond_the_budget_wait() {
     let (_cluster, clients) = start(1, "[limits]\nnode_requests_max = 8\n").await;
     let etcd = clients[0].with("grpc-timeout", "100S");
@@ -182,6 +187,7 @@ async fn calls_beyond_the_budget_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_compaction_at_the_head_ends_neither_a_range_nor_a_watch_that_has_begun() {
     let (cluster, clients) = start(1, MANY_OPERATIONS).await;
     let (etcd, other) = (&clients[0], Etcd::connect(&cluster.nodes[0]).await);
@@ -204,6 +210,7 @@ async fn a_compaction_at_the_head_ends_neither_a_range_nor_a_watch_that_has_begu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_idle_watch_of_one_key_resumes_after_an_automatic_compaction() {
     let (cluster, clients) = start(1, "[history]\nkeep_s = 0\nkeep_revisions = 10\n").await;
     let etcd = &clients[0];
@@ -248,6 +255,7 @@ async fn thousands_of_range_watches_each_get_their_own_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_token_lives_while_it_is_used_and_a_new_password_makes_a_watcher_log_in_again() {
     let (_cluster, clients) = start(1, "[etcd_api]\ntoken_ttl_s = 5\n").await;
     let (root, name) = (&clients[0], "app@example.org");

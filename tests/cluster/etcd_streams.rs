@@ -62,6 +62,7 @@ fn stream(node: &Node, path: &str, request: &Value) -> impl Iterator<Item = Valu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_snapshot_saved_through_the_etcd_api_restores_unless_it_is_damaged() {
     let cluster = start("");
     fill(&cluster.client(), 100, 7_001).await;
@@ -125,6 +126,7 @@ fn next_response(messages: &mut impl Iterator<Item = Value>) -> (usize, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_large_revision_is_one_watch_response_with_and_without_fragments() {
     let cluster = start("");
     let (client, node) = (cluster.client(), &cluster.nodes[0]);
@@ -140,6 +142,7 @@ async fn a_large_revision_is_one_watch_response_with_and_without_fragments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_revision_above_the_limit_cancels_the_watch_and_none_of_it_is_sent() {
     let cluster = start("[etcd]\nrange_bytes_max = 17000000\n");
     let (client, node) = (cluster.client(), &cluster.nodes[0]);

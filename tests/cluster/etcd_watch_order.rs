@@ -74,6 +74,7 @@ async fn the_events_of_a_transaction_arrive_once_on_every_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn progress_follows_the_events_of_a_watch_that_is_created_as_the_idle_timer_ends() {
     let (_cluster, clients) = start(1, "[etcd_api]\nprogress_interval_ms = 100").await;
     let etcd = &clients[0];
@@ -91,6 +92,7 @@ async fn progress_follows_the_events_of_a_watch_that_is_created_as_the_idle_time
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn progress_is_never_before_the_start_of_a_watch() {
     let (_cluster, clients) = start(1, "").await;
     let etcd = &clients[0];

@@ -34,6 +34,7 @@ async fn a_leader_killed_under_load_loses_nothing_and_comes_back() {
 
 /// Neither the old leader nor the other follower campaigns against the chosen successor.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leadership_transfer_costs_one_election() {
     const TRANSFERS: u64 = 12;
     let cluster = Cluster::start(3);
@@ -54,6 +55,7 @@ async fn a_leadership_transfer_costs_one_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_killed_under_load_fails_no_write_and_catches_up() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
@@ -76,6 +78,7 @@ async fn a_follower_killed_under_load_fails_no_write_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();

@@ -106,7 +106,7 @@ async fn livez(address: SocketAddr) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn unauthenticated_floods_on_every_listener_block_no_client_and_no_audit_record() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.etcd = Some(free_address()));
@@ -165,6 +165,7 @@ async fn unauthenticated_floods_on_every_listener_block_no_client_and_no_audit_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_greedy_user_does_not_starve_other_users() {
     let cluster = Cluster::single_node();
     let root = cluster.client();

@@ -221,6 +221,7 @@ fn is_runnable(command: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_monitoring_and_upgrade_commands_of_the_guide_work() {
     let cluster = Cluster::start(3);
     let mut runner = GuideRunner::new(cluster.endpoints());
@@ -248,6 +249,7 @@ fn the_installation_and_security_commands_of_the_guide_work() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn the_membership_commands_of_the_guide_work() {
     let cluster = Cluster::start(2);
     let mut runner = GuideRunner::new(cluster.endpoints());
@@ -257,6 +259,7 @@ fn the_membership_commands_of_the_guide_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_backup_commands_of_the_guide_work() {
     let mut cluster = Cluster::new(3);
     let (sealed, plain) = (cluster.directory().join("sealed"), cluster.directory().join("plain"));

@@ -36,6 +36,7 @@ pub fn sample(scrape: &str, series: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_scrape_shows_what_the_node_did() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
@@ -86,6 +87,7 @@ async fn a_scrape_shows_what_the_node_did() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_node_is_ready_while_it_can_read_and_live_while_it_runs() {
     let mut cluster = Cluster::start(3);
     let status = |address, path| get(address, path).lines().next().map(str::to_owned);

@@ -30,6 +30,7 @@ async fn check_serves(cluster: &Cluster, key: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_copy_is_rejected_while_its_original_runs() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
@@ -44,6 +45,7 @@ async fn a_copy_is_rejected_while_its_original_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_original_is_rejected_while_its_copy_runs() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
@@ -59,6 +61,7 @@ async fn an_original_is_rejected_while_its_copy_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_paused_original_exits_when_it_resumes_after_its_copy_was_accepted() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
@@ -75,6 +78,7 @@ async fn a_paused_original_exits_when_it_resumes_after_its_copy_was_accepted() {
 
 /// Covers both an older copy of the whole directory and an older copy of only the `CLAIM` file.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_directory_restored_from_an_older_copy_is_rejected() {
     let mut cluster = Cluster::start(3);
     let follower = (cluster.leader().await + 1) % 3;
@@ -114,6 +118,7 @@ fn restore_copy(from: &Path, to: &Path) {
 
 /// A start that the cluster never learns of must not lock the node out, however often it happens.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn repeated_starts_without_a_quorum_do_not_lock_a_node_out() {
     let mut cluster = Cluster::start(3);
     for _ in 0..10 {

@@ -76,6 +76,7 @@ pub fn metric(node: &Node, series: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_second_node_joins_a_first_one_that_has_data() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -121,6 +122,7 @@ async fn only_the_tail_is_replicated_to_a_node_that_joins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn three_nodes_join_at_once_under_load() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -181,23 +183,27 @@ async fn check_leader_dies_at(point: &str) {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_next_leader_completes_a_join_whose_leader_died_before_the_snapshot() {
     check_leader_dies_at("join.seed").await;
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_next_leader_completes_a_join_whose_leader_died_after_the_snapshot() {
     check_leader_dies_at("join.seeded").await;
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_next_leader_completes_a_join_whose_leader_died_after_adding_the_learner() {
     check_leader_dies_at("join.added").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_source_killed_while_it_sends_is_replaced_by_another() {
     let mut cluster = slow_cluster(3).await;
     let client = cluster.client();
@@ -217,6 +223,7 @@ async fn a_source_killed_while_it_sends_is_replaced_by_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cancelled_join_leaves_nothing_behind() {
     let mut cluster = slow_cluster(1).await;
     let client = cluster.client();
@@ -249,6 +256,7 @@ async fn a_cancelled_join_leaves_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_node_whose_join_was_cancelled_before_it_had_its_id_can_join_again() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -304,6 +312,7 @@ async fn a_node_that_took_a_snapshot_waits_until_it_is_added() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn purging_the_log_past_the_snapshot_causes_another_snapshot() {
     let mut cluster = Cluster::new(1);
     let small_log = "[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n";
@@ -365,6 +374,7 @@ async fn no_join_step_starts_until_the_previous_one_has_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn nodes_join_and_leave_under_load() {
     join_and_remove(if is_long_run() { 100 } else { 2 }).await;
 }

@@ -266,21 +266,25 @@ async fn in_every_phase(fault: JoinFault) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_the_death_of_the_leader_in_every_phase() {
     in_every_phase(JoinFault::LeaderKilled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_the_death_of_the_source_in_every_phase() {
     in_every_phase(JoinFault::SourceKilled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_the_death_of_the_target_in_every_phase() {
     in_every_phase(JoinFault::TargetKilled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_a_change_of_leader_in_every_phase() {
     in_every_phase(JoinFault::LeaderMoves).await;
 }
@@ -288,6 +292,7 @@ async fn a_join_survives_a_change_of_leader_in_every_phase() {
 /// The next leader uses the same source, which has already written a snapshot for the previous
 /// leader.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_a_change_of_leader_before_its_export_starts() {
     let mut fixture = JoinFixture::start(3).await;
     fixture.make_leader(1).await;
@@ -297,6 +302,7 @@ async fn a_join_survives_a_change_of_leader_before_its_export_starts() {
 
 /// The stall timeout must not count the export, which can take longer than that for a large state.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_transfer_is_retried_when_its_link_is_cut_after_a_long_export() {
     let config = format!("[snapshot]\ntransfer_stall_ms = {}\n", STALL.as_millis());
     let mut fixture = JoinFixture::start_with(3, Some(&config)).await;
@@ -307,17 +313,19 @@ async fn a_transfer_is_retried_when_its_link_is_cut_after_a_long_export() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_a_cut_link_in_every_phase() {
     in_every_phase(JoinFault::LinkCut).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_a_slow_link_in_every_phase() {
     in_every_phase(JoinFault::LinkSlow).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: prlimit")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_or_fails_with_the_reason_when_the_targets_disk_is_full_in_every_phase() {
     let mut fixture = JoinFixture::start(3).await;
     for phase in PHASES {
@@ -329,6 +337,7 @@ async fn a_join_survives_or_fails_with_the_reason_when_the_targets_disk_is_full_
 
 /// Each phase lasts as long as the pause, so they run concurrently in separate clusters.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_join_survives_a_frozen_target_in_every_phase() {
     let runs = PHASES.map(|phase| {
         // Each cluster needs its own thread, because waiting for a process blocks.

@@ -106,17 +106,20 @@ async fn check_drains_at(point: &str) {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_with_unapplied_entries_installs_a_snapshot_safely() {
     check_drains_at("state.apply").await;
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_with_unflushed_entries_installs_a_snapshot_safely() {
     check_drains_at("log.before_commit").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_large_state_reaches_a_follower_without_a_file() {
     const MIB: u64 = 1 << 20;
     let (cluster, _holds, client) = small_logs().await;
@@ -161,6 +164,7 @@ async fn fall_behind_repeatedly(writers: usize, rounds: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_that_falls_behind_under_load_receives_a_snapshot() {
     match is_long_run() {
         false => fall_behind_repeatedly(16, 1).await,

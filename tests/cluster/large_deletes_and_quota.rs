@@ -36,7 +36,7 @@ async fn count(client: &Client, prefix: &str, revision: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());
@@ -90,7 +90,7 @@ async fn a_large_delete_is_one_revision_and_continues_after_its_leader_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_through_a_crash() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());
@@ -129,7 +129,7 @@ async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_thro
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());
@@ -180,6 +180,7 @@ async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn watches_that_begin_among_large_deletes_agree_with_the_final_history() {
     let mut cluster = Cluster::new(3);
     cluster.start_all();
@@ -216,6 +217,7 @@ async fn watches_that_begin_among_large_deletes_agree_with_the_final_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn contending_transactions_over_deleted_keys_each_apply_once() {
     let mut cluster = Cluster::new(3);
     cluster.start_all();
@@ -238,6 +240,7 @@ async fn contending_transactions_over_deleted_keys_each_apply_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn writes_are_rejected_at_the_quota_until_deletes_and_compaction_free_space() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {

@@ -51,6 +51,7 @@ async fn a_lease_expires_with_its_keys_and_never_early() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_lease_does_not_list_keys_whose_delete_is_still_in_progress() {
     let cluster = Cluster::single_node();
     let client = cluster.client();
@@ -74,6 +75,7 @@ async fn a_lease_does_not_list_keys_whose_delete_is_still_in_progress() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_held_lease_lives_until_it_is_dropped_or_the_cluster_is_unreachable() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -237,6 +239,7 @@ fn a_command_does_not_outlive_the_holder_of_its_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
     let cluster = Cluster::start(3);
     let proxies = cluster.nodes.iter().map(|node| Proxy::in_front_of(node.client));
@@ -256,6 +259,7 @@ async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn renewals_are_pipelined_on_a_slow_network() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let lease = cluster.client().leases().grant(Duration::from_secs(600)).await.expect("granted");

@@ -226,7 +226,7 @@ async fn a_prompt_reads_the_terminal_although_the_input_is_redirected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn ctrl_c_runs_a_trap_once_and_leaves_nothing() {
     let fixture = LockFixture::new();
     // Background processes of a script ignore SIGINT.

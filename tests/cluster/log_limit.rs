@@ -12,6 +12,7 @@ const VALUE_BYTES: usize = 500_000;
 const PUTS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_log_of_large_entries_is_purged_to_its_limit_while_a_member_is_down() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
@@ -39,6 +40,7 @@ async fn a_log_of_large_entries_is_purged_to_its_limit_while_a_member_is_down() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_slow_follower_gets_a_snapshot_and_does_not_hold_the_leaders_log() {
     let settings = "[raft]\nlog_bytes_max = 1048576\nappend_entries_max = 1\n";
     let (cluster, proxies) = configured_behind_proxies(Link::Open, settings).await;

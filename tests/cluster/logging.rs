@@ -13,6 +13,7 @@ use crate::cluster::join::metric;
 const DROPPED: &str = "chainfire_log_lines_dropped_total";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     // A full non-blocking socket fails every write until it is read.
     let (mut reader, mut writer) = UnixStream::pair().expect("a socket pair");

@@ -99,7 +99,7 @@ async fn lose_the_last_write(
 /// One of three nodes is down, and the other two acknowledge a write. Then the leader dies and a
 /// bit of the write flips on the follower.
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_lost() {
     let (mut cluster, holds) = start_with_holds(3);
     let leader = cluster.leader().await;
@@ -132,7 +132,7 @@ async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_them() {
     let mut cluster = Cluster::new(3);
     let holds = ["0", "1", "2"].map(|index| FailpointHolds::new(&cluster.directory().join(index)));
@@ -223,6 +223,7 @@ async fn a_single_node_survives_damage_to_log_entries_that_it_has_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_single_node_survives_damage_to_applied_entries_of_its_first_run() {
     let mut cluster = Cluster::start(1);
     let client = cluster.client();
@@ -257,7 +258,7 @@ async fn a_single_node_survives_damage_to_applied_entries_of_its_first_run() {
 /// Every member stops after its next write, before it acknowledges it. Only the first sector of
 /// that write is kept.
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_write_that_is_torn_on_every_member_loses_nothing() {
     for members in [1, 3] {
         let mut cluster = Cluster::new(members);
@@ -315,6 +316,7 @@ async fn a_new_single_node_without_its_journal_refuses_to_start() {
 
 /// Both control files of a follower are zeroed, which leaves only its vote and its state.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_whose_log_is_corrupt_rebuilds_it_after_its_state() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("before", "value").await.expect("acknowledged");

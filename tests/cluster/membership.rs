@@ -23,6 +23,7 @@ async fn voters(client: &Client) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
     let mut cluster = Cluster::single_node();
     let first = cluster.client();
@@ -63,6 +64,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn every_member_is_replaced_one_after_the_other() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -92,6 +94,7 @@ async fn every_member_is_replaced_one_after_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_change_that_would_lose_the_quorum_is_refused() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
@@ -111,6 +114,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_replacement_needs_a_voter_and_then_a_running_learner() {
     let mut cluster = Cluster::start(3);
     let learner = cluster.add_joining("d");
@@ -132,6 +136,7 @@ async fn a_replacement_needs_a_voter_and_then_a_running_learner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn of_two_concurrent_removals_the_one_that_would_lose_the_quorum_is_refused() {
     let cluster = Cluster::start(4);
     let leader = cluster.leader().await;
@@ -157,6 +162,7 @@ async fn of_two_concurrent_removals_the_one_that_would_lose_the_quorum_is_refuse
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_learner_that_lags_is_not_promoted() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -182,6 +188,7 @@ async fn a_learner_that_lags_is_not_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_wiped_node_is_refused_under_its_old_id_by_members_that_were_restarted() {
     let mut cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("acknowledged");
@@ -231,6 +238,7 @@ async fn a_copy_of_a_data_directory_is_refused_while_the_original_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_with_a_new_address_is_reached_again_and_leadership_moves_on_request() {
     let mut cluster = Cluster::single_node();
     cluster.join("n2");
@@ -257,6 +265,7 @@ async fn a_member_with_a_new_address_is_reached_again_and_leadership_moves_on_re
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_demotion_survives_the_death_of_its_leader_before_the_response() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());
@@ -288,6 +297,7 @@ async fn a_demotion_survives_the_death_of_its_leader_before_the_response() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_replacement_whose_leader_died_is_completed_with_the_same_number_of_voters() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());

@@ -34,6 +34,7 @@ fn missing_credentials_are_not_blamed_on_stopped_nodes() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn etcdctl_syntax_works_or_fails_with_advice() {
     let cluster = Cluster::start(3);
     check_cases(

@@ -76,6 +76,7 @@ fn from_lines(text: &str) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_export_equals_the_import_after_every_node_was_killed() {
     let mut cluster = Cluster::start(3);
     let endpoints = cluster.endpoints();

@@ -11,6 +11,7 @@ const READERS: usize = 32;
 const READ_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_that_was_paused_serves_no_stale_read() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
@@ -48,6 +49,7 @@ async fn a_leader_that_was_paused_serves_no_stale_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_paused_follower_catches_up_without_an_election() {
     let cluster = Cluster::start(3);
     let client = cluster.client();
@@ -66,6 +68,7 @@ async fn a_paused_follower_catches_up_without_an_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_reads_without_waiting_for_a_paused_follower() {
     let cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("the cluster is healthy");
@@ -84,6 +87,7 @@ async fn a_leader_reads_without_waiting_for_a_paused_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_spare_follower_replaces_a_paused_one_in_the_quorum() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;

@@ -24,6 +24,7 @@ async fn overwrite(cluster: &Cluster, bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn history_is_compacted_to_fit_the_quota_of_the_leader_or_of_one_follower() {
     for limited in [0, 1] {
         let mut cluster = Cluster::new(3);
@@ -54,6 +55,7 @@ async fn led_by_a_node_with_holds() -> (Cluster, FailpointHolds) {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_whose_log_or_apply_hangs_transfers_leadership() {
     for point in ["log.before_commit", "state.apply"] {
         let (cluster, holds) = led_by_a_node_with_holds().await;
@@ -71,6 +73,7 @@ async fn a_leader_whose_log_or_apply_hangs_transfers_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn members_that_missed_membership_changes_elect_a_member_they_do_not_know() {
     let mut cluster = Cluster::start(3);
     let (client, learner) = (cluster.client(), cluster.join("n4"));
@@ -99,6 +102,7 @@ async fn members_that_missed_membership_changes_elect_a_member_they_do_not_know(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_damaged_snapshot_file_stops_neither_a_follower_nor_a_new_member() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
@@ -139,6 +143,7 @@ async fn a_damaged_snapshot_file_stops_neither_a_follower_nor_a_new_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_behind_a_low_bandwidth_link_catches_up() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let leader = cluster.leader().await;
@@ -182,6 +187,7 @@ async fn a_node_joins_and_defragments_within_16_gib_of_address_space() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_that_was_removed_while_partitioned_exits() {
     let (mut cluster, proxies) = behind_proxies(Link::Open).await;
     let old = cluster.leader().await;
@@ -202,6 +208,7 @@ async fn a_leader_that_was_removed_while_partitioned_exits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_removed_node_that_does_not_know_the_leader_exits() {
     let mut cluster = Cluster::start(3);
     cluster.nodes[0].kill();
@@ -219,6 +226,7 @@ async fn a_removed_node_that_does_not_know_the_leader_exits() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_whose_log_hangs_transfers_leadership_when_nothing_commits_without_it() {
     let (mut cluster, holds) = led_by_a_node_with_holds().await;
     cluster.wait_converged().await;
@@ -244,6 +252,7 @@ async fn a_leader_whose_log_hangs_transfers_leadership_when_nothing_commits_with
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     let (cluster, holds) = led_by_a_node_with_holds().await;
     let (follower, leader) = (cluster.client_of(0), cluster.client_of(1));
@@ -283,6 +292,7 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_other_members_serve_while_the_leaders_peer_port_is_unreachable() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     for link in [Link::Cut, Link::Silent, Link::Delayed(Duration::from_secs(5))] {

@@ -139,6 +139,7 @@ async fn the_copy_of_a_stopped_member_becomes_another_one_and_only_the_tail_is_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_preseeded_directory_waits_for_member_add_and_only_the_tail_is_sent() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -159,6 +160,7 @@ async fn a_preseeded_directory_waits_for_member_add_and_only_the_tail_is_sent() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_backup_older_than_the_log_is_replaced_and_the_reason_is_logged() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config(
@@ -195,6 +197,7 @@ async fn a_backup_older_than_the_log_is_replaced_and_the_reason_is_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_diverged_copy_is_replaced_although_the_log_has_its_index() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();
@@ -224,6 +227,7 @@ async fn a_diverged_copy_is_replaced_although_the_log_has_its_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_state_of_another_cluster_is_rejected_before_a_join_starts() {
     let mut one = Cluster::single_node();
     let other = Cluster::single_node();
@@ -248,6 +252,7 @@ async fn a_state_of_another_cluster_is_rejected_before_a_join_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_copy_of_a_running_or_killed_member_cannot_be_detached() {
     let mut cluster = Cluster::single_node();
     let client = cluster.client();

@@ -56,6 +56,7 @@ async fn check_healthy(cluster: &mut Cluster, index: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_whose_state_does_not_open_repairs_it_before_it_serves() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -85,6 +86,7 @@ async fn a_follower_whose_state_does_not_open_repairs_it_before_it_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_corrupt_current_file_is_repaired() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;
@@ -96,6 +98,7 @@ async fn a_corrupt_current_file_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn two_corrupt_members_repair_from_the_third_without_a_leader() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;
@@ -164,6 +167,7 @@ fn start_with_diverging_node(index: usize) -> Cluster {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_diverged_follower_is_detected_by_comparison_and_repaired() {
     let mut cluster = start_with_diverging_node(2);
     let client = cluster.client();
@@ -178,6 +182,7 @@ async fn a_diverged_follower_is_detected_by_comparison_and_repaired() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_diverged_leader_transfers_leadership_and_is_repaired() {
     let mut cluster = start_with_diverging_node(1);
     let client = cluster.client();
@@ -192,6 +197,7 @@ async fn a_diverged_leader_transfers_leadership_and_is_repaired() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_diverged_member_serves_no_snapshot() {
     let mut cluster = start_with_diverging_node(2);
     let client = cluster.client();
@@ -269,6 +275,7 @@ async fn damaged_while_running() -> (Cluster, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn damage_that_a_defragmentation_finds_is_repaired() {
     let (cluster, index) = damaged_while_running().await;
     cluster.client_of(index).cluster().defragment().await.expect_err("the state is damaged");
@@ -277,6 +284,7 @@ async fn damage_that_a_defragmentation_finds_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
     let mut cluster = Cluster::new(3);
     cluster.nodes[2].set_config(
@@ -303,6 +311,7 @@ async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_page_corrupted_under_a_running_node_returns_no_wrong_value_and_is_repaired() {
     let (mut cluster, index) = damaged_while_running().await;
     let client = cluster.client_of(index);

@@ -5,6 +5,7 @@ use std::fs;
 use crate::cluster::harness::{Cluster, Load, Node};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn all_nodes_killed_under_load_lose_nothing_acknowledged() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();

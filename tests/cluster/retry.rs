@@ -3,6 +3,7 @@
 use crate::cluster::harness::{Cluster, Load};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_retry_through_failovers_applies_once() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();

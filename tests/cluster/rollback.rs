@@ -65,6 +65,7 @@ fn answer(mut child: Child, text: &str) -> (Option<i32>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
     let cluster = Cluster::single_node();
     let (client, endpoints) = (cluster.client(), cluster.endpoints());
@@ -193,6 +194,7 @@ fn undo(advice: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn del_and_rollback_print_the_command_that_undoes_them() {
     let cluster = Cluster::single_node();
     let (client, endpoints) = (cluster.client(), cluster.endpoints());

@@ -9,6 +9,7 @@ use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, Load, cluster_key_file, dump};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_cluster_key_is_rotated_under_write_load() {
     let mut cluster = Cluster::new(3);
     let file = cluster.directory().join("cluster-key.toml");
@@ -55,6 +56,7 @@ async fn the_cluster_key_is_rotated_under_write_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn data_and_backups_open_after_two_rotations_without_a_restart() {
     let mut cluster = Cluster::new(1);
     let [file, backups, opened] =

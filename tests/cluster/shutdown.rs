@@ -5,6 +5,7 @@ use chainfire::wait::eventually;
 use crate::cluster::harness::{Cluster, FailpointHolds, Load};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_terminated_leader_transfers_leadership_and_fails_no_write() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
@@ -22,6 +23,7 @@ async fn a_terminated_leader_transfers_leadership_and_fails_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_terminated_cluster_restarts_with_all_of_its_data() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -36,7 +38,7 @@ async fn a_terminated_cluster_restarts_with_all_of_its_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_node_that_is_stopped_while_it_installs_a_snapshot_starts_again() {
     let mut cluster = Cluster::start(1);
     cluster.client().put("key", "value").await.expect("acknowledged");

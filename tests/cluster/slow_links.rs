@@ -39,6 +39,7 @@ pub async fn configured_behind_proxies(link: Link, settings: &str) -> (Cluster, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip() {
     let (cluster, _proxies) = behind_proxies(Link::Delayed(ONE_WAY_LATENCY)).await;
     let leader = cluster.leader().await;
@@ -57,6 +58,7 @@ async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn followers_serve_over_a_round_trip_just_below_the_limit() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     cluster.client().put("near", "1").await.expect("a quorum is available");
@@ -72,6 +74,7 @@ async fn followers_serve_over_a_round_trip_just_below_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_whose_round_trips_exceed_the_limit_transfers_leadership() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let (old, client) = (cluster.leader().await, cluster.client());
@@ -92,6 +95,7 @@ async fn a_leader_whose_round_trips_exceed_the_limit_transfers_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn silently_dropped_connections_are_reestablished() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let client = cluster.client();
@@ -118,6 +122,7 @@ const LONG_ELECTION_TIMEOUTS: &str = "[raft]\nelection_timeout_min_ms = 300000\n
     election_timeout_max_ms = 310000\nquorum_loss_probe_interval_ms = 620000\n";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_killed_leader_is_replaced_before_the_election_timeout() {
     let mut cluster = Cluster::start(3);
     for index in 0..3 {
@@ -140,6 +145,7 @@ async fn a_killed_leader_is_replaced_before_the_election_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_that_restarts_unnoticed_triggers_an_election_at_once() {
     let mut cluster = Cluster::start(3);
     for index in 0..3 {

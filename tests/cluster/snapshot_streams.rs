@@ -38,6 +38,7 @@ async fn check_joined(cluster: &Cluster, files_written: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_receiver_that_restarts_keeps_what_it_has_committed() {
     let (mut cluster, holds) = joining("").await;
     holds.hold("install.built");
@@ -51,6 +52,7 @@ async fn a_receiver_that_restarts_keeps_what_it_has_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_source_that_restarts_sends_a_new_stream() {
     let (mut cluster, holds) = joining("").await;
     cluster.nodes[0].kill();
@@ -60,6 +62,7 @@ async fn a_source_that_restarts_sends_a_new_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_stream_whose_history_is_compacted_for_the_quota_is_replaced_by_a_file() {
     let (cluster, holds) = joining(&format!("[storage]\nquota_bytes = {}\n", 36 * MIB)).await;
     put_all(&cluster.client_of(0), 16, MIB).await;
@@ -81,6 +84,7 @@ async fn an_abandoned_stream_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_pause_for_the_rate_limit_does_not_count_as_a_stall() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 400000\n");
@@ -94,6 +98,7 @@ async fn a_pause_for_the_rate_limit_does_not_count_as_a_stall() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kill() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {

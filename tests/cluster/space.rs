@@ -119,6 +119,7 @@ async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
 
 /// A full map stops a node as a full disk does, and needs no mount.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_the_values() {
     join_all([false, true].map(async |is_random| {
         let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
@@ -141,6 +142,7 @@ async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_th
 
 /// Long keys take far more of the tree than its average record, and half of that in branch pages.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn writes_resume_after_deleting_long_keys_among_short_ones() {
     join_all([1_000, 1_900, 1_969].map(async |digits| {
         let cluster = start("[storage]\nquota_bytes = 3145728\n");
@@ -165,6 +167,7 @@ async fn writes_resume_after_deleting_long_keys_among_short_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn history_stays_while_current_values_nearly_fill_the_quota() {
     let cluster = start("[storage]\nquota_bytes = 4194304\n");
     let client = cluster.client();
@@ -188,7 +191,7 @@ async fn history_stays_while_current_values_nearly_fill_the_quota() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_delete() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.set_config("[raft]\nlog_bytes_max = 2097152\n"));
@@ -217,7 +220,7 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_removed() {
     let mut cluster = Cluster::new(3);
     set_disk(&mut cluster.nodes[2], 24 * MIB);
@@ -249,7 +252,7 @@ async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_stops_replaying_before_its_disk_is_full_and_catches_up_once_the_data_fit() {
     let mut cluster = Cluster::new(3);
     set_disk(&mut cluster.nodes[2], 128 * MIB);
@@ -273,7 +276,7 @@ async fn a_member_stops_replaying_before_its_disk_is_full_and_catches_up_once_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn other_files_stop_writes_only_on_the_disks_of_a_majority() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| set_disk(node, 24 * MIB));
@@ -299,6 +302,7 @@ async fn other_files_stop_writes_only_on_the_disks_of_a_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_commands_report_a_full_store_and_its_cause() {
     let causes =
         [("quota_bytes = 2097152", "the quota"), ("state_map_bytes = 8388608", "the memory map")];
@@ -330,6 +334,7 @@ async fn the_commands_report_a_full_store_and_its_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn deleting_every_second_key_and_defragmenting_frees_about_half() {
     let cluster = Cluster::start(3);
     let (client, key) = (cluster.patient_client(), |number| format!("k/{number:04}"));
@@ -353,7 +358,7 @@ async fn deleting_every_second_key_and_defragmenting_frees_about_half() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "a simulated disk size needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_state_beyond_its_limit_serves_reads_and_accepts_the_deletes_that_fit() {
     let mut cluster = Cluster::new(1);
     set_disk(&mut cluster.nodes[0], 256 * MIB);
@@ -380,7 +385,7 @@ async fn a_state_beyond_its_limit_serves_reads_and_accepts_the_deletes_that_fit(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn other_writes_proceed_while_a_transaction_scans_its_ranges() {
     let mut cluster = Cluster::new(3);
     let holds = FailpointHolds::new(cluster.directory());

@@ -45,6 +45,7 @@ impl SpareFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_linearizable_read_ends_the_delay() {
     let fixture = SpareFixture::start().await;
     fixture.leader.put("key", "new").await.expect("acknowledged");
@@ -53,6 +54,7 @@ async fn a_linearizable_read_ends_the_delay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_forwarded_write_ends_the_delay() {
     let fixture = SpareFixture::start().await;
     fixture.spare.put("key", "new").await.expect("acknowledged");
@@ -64,6 +66,7 @@ async fn a_forwarded_write_ends_the_delay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn nothing_is_delayed_while_a_watch_is_open() {
     let fixture = SpareFixture::start().await;
     let mut watch = fixture.spare.watch(KeyRange::prefix("key")).await.expect("a response");

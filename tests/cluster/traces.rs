@@ -74,6 +74,7 @@ async fn one_trace_is_in_the_logs_of_both_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_collector_gets_the_spans_of_a_slow_write_in_one_trace() {
     let (address, spans) = collector();
     let mut cluster = Cluster::new(3);

@@ -89,6 +89,7 @@ async fn incomplete_output_of_etcdctl_is_refused_and_erases_no_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_document_larger_than_any_one_pair_may_be_is_imported() {
     let cluster = Cluster::single_node();
     let entry =

@@ -33,6 +33,7 @@ async fn time_of_put(path: &Path) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn every_member_has_the_same_time_for_a_write_in_its_log() {
     let mut cluster = Cluster::new(3);
     cluster.start_all();

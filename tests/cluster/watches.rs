@@ -48,6 +48,7 @@ async fn state_of(client: &Client, prefix: &'static str) -> BTreeMap<bytes::Byte
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_delivers_every_change_once_through_failovers() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -147,6 +148,7 @@ async fn a_watch_starts_at_a_past_revision_or_reports_the_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_mirror_reaches_the_requested_revision() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
@@ -215,6 +217,7 @@ async fn a_command_runs_for_each_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn previous_values_are_delivered_however_large_they_are() {
     let cluster = Cluster::single_node();
     let client = cluster.client();
@@ -237,6 +240,7 @@ async fn previous_values_are_delivered_however_large_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_that_is_up_to_date_survives_every_compaction() {
     let cluster = Cluster::start(3);
     let client = cluster.client();

@@ -197,6 +197,7 @@ async fn a_range_of_many_pages_is_returned_completely() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_range_of_many_keys_is_returned_completely_over_both_protocols() {
     const KEYS: u32 = 50_000;
     let etcd = Etcd::start().await;

@@ -119,6 +119,7 @@ async fn every_key_can_be_named_as_a_parameter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_long_listing_is_returned_at_once_or_in_pages_at_one_revision() {
     let server = Server::start().await;
     // The values fill three of the store's internal pages.

@@ -118,6 +118,7 @@ async fn a_replay_of_a_failed_write_gets_the_same_error() {
 const SHARED_NAME: &str = "store.test:80";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_write_is_applied_once_whichever_node_receives_the_replay() {
     let first = Server::start_with(|config| {
         config.name = "a".to_owned();

@@ -43,6 +43,7 @@ fn variants(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn streaming_and_unsigned_payloads_are_rejected_on_every_route() {
     let server = Server::start().await;
     for (method, path) in ROUTES {

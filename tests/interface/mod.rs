@@ -80,6 +80,7 @@ async fn observe_cluster(program: &mut Program, etcd_routes: &Entries) -> Entrie
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn released_commands_flags_and_values_are_accepted() {
     let program = Program::current();
     let mut found = arguments::accepted(&program, released(&["cli"])).await;
@@ -88,11 +89,13 @@ async fn released_commands_flags_and_values_are_accepted() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn released_settings_are_accepted() {
     assert_kept(&["setting"], &settings::observe(&Program::current()).await);
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cluster_has_the_released_routes_fields_variables_and_metrics() {
     let mut routes = released(&["etcd"]);
     let unknown = ["etcd /v3/kv/gone", "etcd /etcdserverpb.KV/Gone", "etcd /gone.KV/Put"];

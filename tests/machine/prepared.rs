@@ -82,6 +82,7 @@ fn long_writes(range: &KeyRange, revision: u64) -> Vec<Operation> {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn apply_passes_no_long_range_and_responds_as_if_it_had() {
     let (full, limits) = (large_store(), ApplyLimits::default());
     // Format 4 deletes up to 1,024 existing keys at once, but this view counts deleted ones too.

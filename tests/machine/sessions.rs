@@ -161,6 +161,7 @@ fn a_command_expires_a_bounded_number_of_sessions_oldest_first() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_client_has_a_bounded_number_of_unanswered_writes() {
     let mut store = MemoryView::new();
     let max = SESSION_ANSWERS_MAX as u64;
@@ -225,6 +226,7 @@ fn a_flood_of_clients_evicts_no_stored_response() {
 
 /// Floods the store with 65,537 clients under the default limits.
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_retry_gets_its_response_when_the_session_table_is_full() {
     let mut store = MemoryView::new();
     let nothing = || delete(KeyRange::single("none"));

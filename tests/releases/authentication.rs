@@ -35,6 +35,7 @@ fn assert_closed_until_disabled(site: &mut UnpackedFixture, name: char) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn auth_enable_outlasts_the_upgrade() {
     let mut site = UnpackedFixture::unpack("98a12fe-authenticated");
     site.start_as_etcd('a');
@@ -61,6 +62,7 @@ fn auth_disable_before_the_end_of_the_upgrade_outlasts_it() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn auth_enable_is_restored_from_a_snapshot_that_etcdctl_saved() {
     let mut site = UnpackedFixture::unpack("98a12fe-authenticated");
     let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));

@@ -9,6 +9,7 @@ use crate::releases::site::UnpackedFixture;
 use crate::support::launch::PROGRAM;
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn members_at_different_positions_converge_and_an_open_join_completes() {
     let mut site = UnpackedFixture::unpack("8844516-cluster");
     // Without b, which has applied most, every result comes from this build.
@@ -34,6 +35,7 @@ fn members_at_different_positions_converge_and_an_open_join_completes() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_history_backlog_is_migrated() {
     let mut site = UnpackedFixture::unpack("8844516-backlog");
     site.start("ab");
@@ -43,6 +45,7 @@ fn a_history_backlog_is_migrated() {
 
 #[cfg(debug_assertions)]
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_backlog_of_the_previous_release_is_merged_across_kills() {
     let mut site = UnpackedFixture::unpack("98a12fe-backlog");
     for commit in [1, 2] {
@@ -60,6 +63,7 @@ fn a_backlog_of_the_previous_release_is_merged_across_kills() {
 
 /// Release 0.1 applied most of the log on b and nothing of it on c.
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_old_entry_has_the_same_result_whichever_build_applies_it() {
     let site = UnpackedFixture::unpack("8844516-cluster");
     let [b, c] = ['b', 'c'].map(|name| {

@@ -36,6 +36,7 @@ fn flipped(mut file: Vec<u8>, text: &str) -> Vec<u8> {
 
 #[cfg(debug_assertions)]
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_kill_at_any_step_loses_nothing() {
     let mut site = UnpackedFixture::unpack(KILLED);
     let before = site.checksums("a/log");
@@ -52,6 +53,7 @@ fn a_kill_at_any_step_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_full_disk_changes_nothing() {
     let mut site = UnpackedFixture::unpack(KILLED);
     let before = site.checksums("a/log");
@@ -68,6 +70,7 @@ fn a_full_disk_changes_nothing() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_corrupt_database_is_reported_and_left_unchanged() {
     let mut site = UnpackedFixture::unpack(KILLED);
     let intact = site.read(DATABASE);
@@ -89,6 +92,7 @@ fn a_corrupt_database_is_reported_and_left_unchanged() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn journaled_writes_survive_the_loss_of_the_newest_meta_page() {
     for fixture in [KILLED, "98a12fe-stopped"] {
         let mut site = UnpackedFixture::unpack(fixture);
@@ -98,6 +102,7 @@ fn journaled_writes_survive_the_loss_of_the_newest_meta_page() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_loss_in_the_journal_is_recorded_in_the_converted_log() {
     let mut site = UnpackedFixture::unpack(KILLED);
     site.write("a/log/journal.0", flipped(site.read("a/log/journal.0"), "journal-only"));

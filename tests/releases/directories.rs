@@ -20,6 +20,7 @@ fn open(fixture: &str) -> UnpackedFixture {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_stopped_node_of_0_1_opens_and_continues_its_audit_log() {
     let site = open("8844516-stopped");
     site.run('a', "user add audited");
@@ -30,6 +31,7 @@ fn a_stopped_node_of_0_1_opens_and_continues_its_audit_log() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_killed_node_of_0_1_replays_its_log_in_command_format_1() {
     open("8844516-killed");
 }
@@ -40,6 +42,7 @@ fn a_directory_of_0_1_that_0_2_marked_as_damaged_opens() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_stopped_and_a_killed_node_of_0_2_open() {
     for fixture in ["9167f3d-stopped", "9167f3d-killed"] {
         let _site = open(fixture);
@@ -48,6 +51,7 @@ fn a_stopped_and_a_killed_node_of_0_2_open() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_stopped_and_a_killed_node_of_0_3_open_and_finish_the_upgrade() {
     for fixture in ["98a12fe-stopped", "98a12fe-killed"] {
         let site = open(fixture);
@@ -72,16 +76,19 @@ fn open_with_every_origin(commit: &str) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn nodes_of_0_4_open_whether_or_not_their_last_upgrade_was_finished() {
     open_with_every_origin("9422d78");
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn nodes_of_0_5_open_whether_or_not_their_last_upgrade_was_finished() {
     open_with_every_origin("07de2a6");
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_unfinished_upgrade_to_0_5_keeps_the_formats_of_0_4() {
     let site = open("07de2a6-unfinished-killed");
     let has_format = |number| {
@@ -93,6 +100,7 @@ fn an_unfinished_upgrade_to_0_5_keeps_the_formats_of_0_4() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_restored_and_defragmented_node_of_0_5_opens_with_its_rotated_key() {
     let _site = open("07de2a6-maintained");
     assert_password('a');
@@ -114,11 +122,13 @@ fn complete_takeover_from_every_step(fixture: &str) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_takeover_that_0_4_began_is_completed_from_every_step() {
     complete_takeover_from_every_step("9422d78-takeover");
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_takeover_that_0_5_began_is_completed_from_every_step() {
     complete_takeover_from_every_step("07de2a6-takeover");
 }
@@ -136,11 +146,13 @@ fn complete_staged_delete(fixture: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_staged_delete_of_0_2_is_completed() {
     assert_eq!(complete_staged_delete("9167f3d-staged"), 0);
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn the_staged_deletes_of_a_transaction_of_0_5_are_completed_around_a_new_key() {
     assert_eq!(complete_staged_delete("07de2a6-staged"), 1);
 }

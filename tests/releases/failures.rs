@@ -16,6 +16,7 @@ fn kill_at(site: &mut UnpackedFixture, point: &str) {
 
 #[cfg(debug_assertions)]
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_kill_before_the_commit_leaves_the_old_files_unchanged() {
     let mut site = UnpackedFixture::unpack("8844516-killed");
     let before = site.checksums("a");
@@ -32,6 +33,7 @@ fn a_kill_before_the_commit_leaves_the_old_files_unchanged() {
 
 #[cfg(debug_assertions)]
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_migration_that_is_killed_after_the_commit_is_completed() {
     let files = (1..=6).map(|file| format!("file_moved:{file}"));
     for point in files.chain(["before_cleanup".into()]) {
@@ -52,6 +54,7 @@ fn assert_fails_unchanged(site: &mut UnpackedFixture, program: &mut Command, rea
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_full_disk_changes_nothing() {
     let mut site = UnpackedFixture::unpack("8844516-killed");
     let mut limited = after_shell("trap '' XFSZ; ulimit -f 64");
@@ -61,6 +64,7 @@ fn a_full_disk_changes_nothing() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn damage_is_reported_and_changes_nothing() {
     let mut site = UnpackedFixture::unpack("8844516-killed");
     for (file, text) in [

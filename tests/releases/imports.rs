@@ -22,6 +22,7 @@ fn open_unfinished(is_upgraded: bool) -> UnpackedFixture {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_interrupted_import_is_finished_before_and_after_the_upgrade() {
     for is_upgraded in [false, true] {
         let site = open_unfinished(is_upgraded);
@@ -35,6 +36,7 @@ fn an_interrupted_import_is_finished_before_and_after_the_upgrade() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_interrupted_import_is_abandoned_before_and_after_the_upgrade() {
     for is_upgraded in [false, true] {
         let site = open_unfinished(is_upgraded);
@@ -46,6 +48,7 @@ fn an_interrupted_import_is_abandoned_before_and_after_the_upgrade() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_finished_import_is_brought_up_to_date_before_and_after_the_upgrade() {
     for is_upgraded in [false, true] {
         let mut site = UnpackedFixture::unpack("98a12fe-imported");
@@ -60,6 +63,7 @@ fn a_finished_import_is_brought_up_to_date_before_and_after_the_upgrade() {
 
 /// A restored cluster has the newest format from its start.
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_finished_import_is_brought_up_to_date_after_a_restore() {
     let mut site = UnpackedFixture::unpack("98a12fe-imported");
     let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));

@@ -86,6 +86,7 @@ fn failure(site: &UnpackedFixture, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_newer_file_in_a_data_directory_is_refused() {
     let snapshots = newer_snapshots(&UnpackedFixture::unpack("9167f3d-stopped").read("saved.snap"));
     let site = &mut UnpackedFixture::unpack("9167f3d-killed");

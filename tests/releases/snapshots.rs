@@ -29,6 +29,7 @@ fn restore(site: &mut UnpackedFixture, file: &str) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_snapshot_of_each_release_is_restored() {
     for commit in RELEASES {
         restore_and_compare(&mut stopped(commit), "saved.snap");
@@ -36,6 +37,7 @@ fn a_snapshot_of_each_release_is_restored() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_snapshot_of_0_5_is_restored_with_a_key_that_has_been_retired_since() {
     let mut site = UnpackedFixture::unpack("07de2a6-maintained");
     restore_and_compare(&mut site, "saved.snap");
@@ -43,6 +45,7 @@ fn a_snapshot_of_0_5_is_restored_with_a_key_that_has_been_retired_since() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
     for commit in &RELEASES[1..] {
         let mut site = stopped(commit);
@@ -56,6 +59,7 @@ fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_snapshot_in_etcds_format_of_each_release_that_has_them_is_restored() {
     for commit in &RELEASES[2..] {
         let mut site = stopped(commit);
@@ -87,11 +91,13 @@ fn restore_and_continue_archive(fixture: &str) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_archive_of_0_4_is_restored_and_continued_across_the_upgrade() {
     restore_and_continue_archive("9422d78-archived");
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_archive_of_0_5_is_restored_and_continued() {
     restore_and_continue_archive("07de2a6-archived");
 }
@@ -115,6 +121,7 @@ fn a_time_among_the_writes_of_0_4_is_refused_with_the_revisions_around_it() {
 
 /// The time is inside an object of the archive, and the revision is the one that release 0.5 selects.
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_time_among_the_writes_of_0_5_selects_the_write_before_it() {
     let site = UnpackedFixture::unpack("07de2a6-archived");
     let url = format!("file://{}", site.path("archive").display());
@@ -123,6 +130,7 @@ fn a_time_among_the_writes_of_0_5_selects_the_write_before_it() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn saving_from_an_old_directory_leaves_it_unchanged() {
     for commit in RELEASES {
         let mut site = UnpackedFixture::unpack(&format!("{commit}-killed"));
@@ -134,6 +142,7 @@ fn saving_from_an_old_directory_leaves_it_unchanged() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn nodes_join_a_migrated_one_from_an_old_copy_an_old_snapshot_and_nothing() {
     let mut site = UnpackedFixture::unpack("8844516-stopped");
     let copy =

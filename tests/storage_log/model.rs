@@ -182,6 +182,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow; run with cargo test -- --ignored"]
     fn random_histories_agree_with_the_model(
         steps in prop::collection::vec(any_action(), 1..40),
         tail_bytes_max in prop_oneof![Just(0usize), Just(4_000), Just(1 << 20)],

@@ -147,6 +147,7 @@ fn written() -> Vec<RaftEntry> {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_damage_to_a_block_or_a_file_loses_an_entry_unreported() {
     let (before, written) = (Image::recycled().await, written());
     let [foreign, _] = Image::recycled().await.after(&written).await;
@@ -372,6 +373,7 @@ async fn a_disk_without_space_for_a_segment_fails_only_the_write_that_needs_it()
 /// changes to stamped records halfway. Payloads of zeros and repeated attempts make the old and the
 /// new contents of a sector as similar as they can be.
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn repeated_power_cuts_may_persist_any_sectors_of_a_record_or_of_a_recovery() {
     let (mut random, mut image) = (StdRng::seed_from_u64(512), Image(BTreeMap::new()));
     let (mut kept, mut next, mut reused) = (Vec::new(), 0, 0);

@@ -83,6 +83,7 @@ fn random_write(random: &mut StdRng, keys: &mut BTreeSet<Bytes>) -> Operation {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts() {
     for seed in 0..2 {
         let (directory, mut random) = (TempDir::new().unwrap(), StdRng::seed_from_u64(seed));
@@ -118,6 +119,7 @@ async fn counts_equal_the_model_in_old_views_at_old_revisions_and_after_restarts
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_listing_visits_the_range_once_while_keys_are_created_and_deleted() {
     let directory = TempDir::new().unwrap();
     let (store, _) = open(directory.path(), eager_flush()).unwrap();

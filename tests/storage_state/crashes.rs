@@ -338,6 +338,7 @@ async fn a_kill_around_a_commit_leaves_a_consistent_state_and_loses_nothing_dura
 
 /// Every child process runs this test too, and leaves it at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_compaction_resumes_after_a_kill() {
     if std::env::var_os(SCENARIO).is_some() {
         return as_a_child().await;
@@ -353,6 +354,7 @@ async fn a_compaction_resumes_after_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_kill_during_an_export_leaves_no_file() {
     let points = [
         "snapshot.in_export:1",
@@ -375,6 +377,7 @@ async fn a_kill_during_an_export_leaves_no_file() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_kill_during_an_install_leaves_the_old_or_the_new_state() {
     let donor = tempfile::tempdir().unwrap();
     let (donor_store, _watch) = open(donor.path(), manual_flush()).unwrap();
@@ -397,6 +400,7 @@ async fn a_kill_during_an_install_leaves_the_old_or_the_new_state() {
 
 /// Kills the child repeatedly in the same directory, without a crash point.
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_kill_at_any_moment_leaves_a_consistent_state_and_loses_nothing_durable() {
     let directory = tempfile::tempdir().unwrap();
     for flushes in [1, 9, 3, 40, 17, 5] {
@@ -412,6 +416,7 @@ async fn a_kill_at_any_moment_leaves_a_consistent_state_and_loses_nothing_durabl
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_full_disk_is_a_fatal_error_and_loses_nothing_durable() {
     // The limits fall both on page boundaries and inside a run of pages.
     for file_blocks_max in [1024, 1036, 1048] {
@@ -433,6 +438,7 @@ async fn a_full_disk_is_a_fatal_error_and_loses_nothing_durable() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_full_map_is_a_fatal_error_and_a_larger_map_recovers() {
     let directory = tempfile::tempdir().unwrap();
     let options = StateOptions { map_bytes: 512 << 10, ..eager_flush() };

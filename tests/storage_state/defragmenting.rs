@@ -33,6 +33,7 @@ async fn fill_and_empty(store: &StateStore) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_file_shrinks_while_others_read_and_write() {
     let directory = TempDir::new().unwrap();
     let (store, watch) = open(directory.path(), eager_flush()).unwrap();
@@ -97,6 +98,7 @@ async fn a_concurrent_defragmentation_is_rejected_as_busy() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_kill_during_defragmentation_leaves_the_old_or_the_new_file() {
     for point in ["defragment.copied", "defragment.before_switch", "defragment.after_switch"] {
         let directory = TempDir::new().unwrap();

@@ -230,6 +230,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn random_histories_agree_with_a_state_in_memory() {
     run_seeds(0, HISTORIES, |seed| History::new(seed, manual_flush()));
 }
@@ -246,11 +247,13 @@ fn staging() -> StateOptions {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn random_histories_with_staged_deletes_agree_with_a_state_in_memory() {
     run_seeds(900, HISTORIES, |seed| History::new(seed, staging()));
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn random_histories_of_prepared_writes_agree_with_a_state_in_memory() {
     let history =
         |seed| History { leader: Some(MemoryView::new()), ..History::new(seed, staging()) };

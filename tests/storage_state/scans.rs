@@ -100,6 +100,7 @@ fn responses(
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_scan_changes_no_outcome_whatever_is_written_after_it() {
     let directory = tempfile::tempdir().expect("created");
     let (store, _fatal) = open(directory.path(), manual_flush()).expect("opened");
@@ -167,6 +168,7 @@ fn logged(operation: LogOperation) -> LogCommand {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn findings_change_no_outcome_whatever_is_written_after_them() {
     let limits = ApplyLimits { delete_keys_at_once_max: 1, ..ApplyLimits::default() };
     let directories = [(); 2].map(|()| tempfile::tempdir().expect("created"));

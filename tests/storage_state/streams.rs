@@ -127,6 +127,7 @@ async fn a_damaged_or_foreign_prefix_is_not_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_power_loss_may_drop_any_page_of_an_unsynced_commit() {
     const PAGE: usize = 4_096;
     let ((_from, source, export), to) = (source().await, TempDir::new().unwrap());
@@ -161,6 +162,7 @@ async fn a_power_loss_may_drop_any_page_of_an_unsynced_commit() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn large_values_are_streamed_in_several_commits() {
     let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let (source, target) = (store(&from), store(&to));

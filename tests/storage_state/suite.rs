@@ -27,6 +27,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn openrafts_suite_passes_with_the_log_and_the_state_together() {
     Suite::test_all(Builder).await.unwrap();
 }

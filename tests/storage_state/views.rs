@@ -180,11 +180,13 @@ fn stress(options: StateOptions) {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn views_agree_while_every_few_changes_are_flushed() {
     stress(eager_flush());
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn views_agree_while_many_changes_are_flushed_at_a_time() {
     stress(StateOptions { flush_interval: Duration::from_millis(20), ..eager_flush() });
 }

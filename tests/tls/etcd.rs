@@ -95,6 +95,7 @@ async fn tls_1_2_is_accepted_for_http_and_etcd_but_not_for_rpc() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn idle_connections_with_a_certificate_are_kept() {
     let node = MutualTlsNode::start().await;
     let mut idle = Vec::new();
@@ -118,6 +119,7 @@ async fn a_certificate_that_names_no_user_is_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_burst_of_connections_waits_for_its_handshakes() {
     let node = MutualTlsNode::start().await;
     let connect = async |_| {

@@ -85,6 +85,7 @@ fn refused(node: &Node, reason: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn three_nodes_replicate_over_tls_a_fourth_joins_and_a_foreign_certificate_is_rejected() {
     let cluster = Cluster::new();
     let mut nodes = Vec::new();

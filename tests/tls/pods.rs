@@ -158,6 +158,7 @@ impl StatefulSet {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
     let mut set = StatefulSet::bootstrap();
     assert_eq!(set.start(&[3, 4]), 0);
@@ -181,6 +182,7 @@ fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
     let mut set = StatefulSet::bootstrap();
     for pod in [0, 0, 2] {
@@ -200,6 +202,7 @@ fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_pod_with_the_name_and_address_of_a_running_member_does_not_replace_it() {
     let mut set = StatefulSet::bootstrap();
     set.expect_members();
@@ -212,6 +215,7 @@ fn a_pod_with_the_name_and_address_of_a_running_member_does_not_replace_it() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn initial_members_without_data_do_not_bootstrap_beside_a_member_that_has_it() {
     let mut set = StatefulSet::bootstrap();
     set.start(&[3]);
@@ -228,6 +232,7 @@ fn initial_members_without_data_do_not_bootstrap_beside_a_member_that_has_it() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn a_scheduled_backup_is_restored_on_the_first_pod_and_the_others_join_it() {
     let mut set = StatefulSet::bootstrap();
     // A member without a backup writes one when it starts.

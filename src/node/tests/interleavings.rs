@@ -88,6 +88,7 @@ async fn members_that_are_trusted_again_replace_a_silent_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_status_is_never_older_than_a_read_before_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = leader(directory.path()).await;

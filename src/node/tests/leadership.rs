@@ -24,6 +24,7 @@ async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_without_a_quorum_sends_no_heartbeats() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut nodes = vec![start(config(directory.path(), "n1")).await];

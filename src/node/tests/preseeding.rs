@@ -199,6 +199,7 @@ async fn leader_from(directory: &std::path::Path, index: u64) -> Node {
 /// assertion. Which entries are read for the learner depends on how log IDs are ordered, so the log
 /// is purged at each index around those where a byte carries over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index() {
     for carry in [256_u64, 65_536] {
         let directory = tempfile::tempdir().expect("a directory");

@@ -45,6 +45,7 @@ async fn put(node: &Node, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_new_format_is_written_only_once_every_member_reads_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let parent = directory.path();

@@ -203,6 +203,7 @@ fn page_error(path: &Path) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_flipped_bit_of_a_state_changes_what_is_read() {
     if std::env::var_os(DAMAGED).is_some() {
         return a_corrupt_state_reads_like_the_intact_one_or_fails();

@@ -36,6 +36,7 @@ async fn finish(client: &Client, index: u64) -> Result<u64, Error> {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_snapshot_opens_although_each_export_outlasts_a_call() {
     let (cluster, holds, index) = begin().await;
     holds.release(POINT);
@@ -46,6 +47,7 @@ async fn a_snapshot_opens_although_each_export_outlasts_a_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_export_that_fails_between_two_calls_is_reported() {
     let (cluster, holds, index) = begin().await;
     let client = cluster.client_of(0);

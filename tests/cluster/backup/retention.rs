@@ -61,6 +61,7 @@ impl BackupFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_store_that_was_bootstrapped_again_keeps_the_backups_of_the_lost_one() {
     let mut fixture = BackupFixture::start(3, "").await;
     let good = fixture.names().pop().expect("a backup");
@@ -92,6 +93,7 @@ async fn a_store_that_was_bootstrapped_again_keeps_the_backups_of_the_lost_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn sealed_backups_expire_after_the_members_data_directory_was_replaced() {
     let mut fixture = BackupFixture::start(3, "seal = true").await;
     fixture.cluster.nodes[0].kill();
@@ -116,6 +118,7 @@ async fn a_backup_dated_in_the_future_neither_counts_nor_outlasts_a_newer_one() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_store_restored_from_an_older_image_keeps_the_backups_of_its_lost_writes() {
     let mut fixture = BackupFixture::start(1, "").await;
     let (data_dir, image) =

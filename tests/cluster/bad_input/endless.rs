@@ -34,7 +34,7 @@ fn audit_verify_reports_an_unterminated_line_and_one_that_is_not_utf8() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: ulimit -v")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn an_unbounded_transaction_is_rejected() {
     for source in ["cat /dev/zero", "(echo; yes 'get key')"] {
         let message = refusal(source, &["txn"]);

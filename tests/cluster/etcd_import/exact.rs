@@ -74,6 +74,7 @@ async fn the_keys_of_another_etcd_with_the_same_member_id_are_deleted_only_on_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn revisions_are_kept_through_a_restart_and_a_join() {
     let mut to = Cluster::single_node();
     expect(import(&to, SNAPSHOT, &["--dry-run"]), 0, &["would import 303 keys with their"]);

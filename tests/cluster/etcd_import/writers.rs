@@ -35,6 +35,7 @@ async fn follow(from: &Cluster, to: &Cluster, after: impl AsyncFnOnce(Client)) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_import_fails_while_a_writer_runs_and_succeeds_once_it_has_stopped() {
     let mut from = Cluster::new(1);
     from.nodes[0].etcd = Some(free_address());

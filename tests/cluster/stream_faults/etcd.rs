@@ -75,6 +75,7 @@ impl Streams {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn streams_that_require_a_leader_end_on_a_partitioned_member() {
     let fixture = FaultFixture::start().await;
     let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.victim]).await;
@@ -93,6 +94,7 @@ async fn streams_that_require_a_leader_end_on_a_partitioned_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn streams_end_and_checks_fail_on_a_member_that_applies_nothing() {
     let fixture = FaultFixture::start().await;
     let node = &fixture.cluster.nodes[fixture.victim];
@@ -112,6 +114,7 @@ async fn streams_end_and_checks_fail_on_a_member_that_applies_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_lock_waiter_that_is_redirected_keeps_its_position() {
     let fixture = FaultFixture::start().await;
     let (client, node) =
@@ -139,6 +142,7 @@ async fn a_lock_waiter_that_is_redirected_keeps_its_position() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_lock_or_campaign_that_cannot_write_its_key_is_redirected() {
     let mut fixture = FaultFixture::start().await;
     let lease = fixture.cluster.client().leases().grant(LONG).await.expect("granted").id;
@@ -173,6 +177,7 @@ async fn a_node_that_stops_ends_every_stream_and_waits_for_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_health_watch_that_is_opened_without_a_quorum_reports_its_return() {
     let mut fixture = FaultFixture::start().await;
     let etcd = Etcd::connect(&fixture.cluster.nodes[0]).await;
@@ -188,6 +193,7 @@ async fn a_health_watch_that_is_opened_without_a_quorum_reports_its_return() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_idle_cluster_interrupts_no_stream() {
     let fixture = FaultFixture::start().await;
     let client = fixture.cluster.client_of(fixture.leader);

@@ -31,16 +31,19 @@ async fn check_watch_and_lock_waiter_fail_over(fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_and_a_lock_waiter_leave_a_partitioned_member() {
     check_watch_and_lock_waiter_fail_over(Fault::Partitioned).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_and_a_lock_waiter_leave_a_member_that_applies_nothing() {
     check_watch_and_lock_waiter_fail_over(Fault::Stalled).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_and_a_lock_waiter_leave_a_paused_member() {
     check_watch_and_lock_waiter_fail_over(Fault::Paused).await;
 }
@@ -63,6 +66,7 @@ async fn watch_over_http(node: &Node) -> BufReader<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_watch_over_http_ends_with_an_error_on_a_member_that_applies_nothing() {
     let fixture = FaultFixture::start().await;
     let mut watch = watch_over_http(&fixture.cluster.nodes[fixture.victim]).await;

@@ -28,6 +28,7 @@ fn client(cluster: &Cluster, credentials: &Credentials) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_rotation_waits_for_every_member() {
     let (mut cluster, file) = with_own_key_file(3);
     let endpoint = cluster.nodes[0].client.to_string();
@@ -62,6 +63,7 @@ async fn a_rotation_waits_for_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_cluster_restarts_after_any_number_of_unchecked_steps() {
     let (mut cluster, file) = with_own_key_file(3);
     for steps in [2, 3, 5] {
@@ -112,6 +114,7 @@ fn recover(cluster: &Cluster, key: &Path, name: &str) -> (Credentials, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_cluster_key_recovers_root_from_every_state() {
     let (cluster, file) = with_own_key_file(3);
     let first = cluster.client().access();

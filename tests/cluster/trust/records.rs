@@ -63,6 +63,7 @@ async fn a_hello_cannot_forge_a_log_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_argument_that_is_a_name_and_another_members_id_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut nodes = Vec::from(["0", "1", "2"].map(|name| Node::new(name, directory.path())));

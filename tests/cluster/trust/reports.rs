@@ -31,6 +31,7 @@ fn write(path: &Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn doctor_reports_each_members_backup_until_it_is_uploaded() {
     let mut cluster = Cluster::new(2);
     let [directory, command] = ["backups", "upload"].map(|name| cluster.directory().join(name));

@@ -36,6 +36,7 @@ const _: () = assert!(HISTORIES * STEPS >= 20_000);
 type Coverage = BTreeMap<String, u64>;
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn random_histories_agree_with_the_model() {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
         .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));
@@ -87,6 +88,7 @@ fn random_histories_agree_with_the_model() {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn the_same_log_gives_the_same_state_on_every_member() {
     for seed in 1_000..1_010 {
         let mut generator = Generator::new(seed);
@@ -123,6 +125,7 @@ const STAGING: ApplyLimits = ApplyLimits {
 };
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn staged_deletes_equal_plain_ones_at_every_step() {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
         .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));

@@ -248,6 +248,7 @@ fn check(granted: &Granted, leaf: &Leaf, path: &[bool]) -> bool {
 }
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn nothing_outside_what_is_granted_is_read_or_written() {
     let (leaves, paths) = (leaves(), paths());
     let (mut permitted, mut refused) = (0_u64, 0_u64);

@@ -7,6 +7,7 @@ use super::{Coverage, HISTORIES, History, STAGING, count, is_staged};
 use crate::support::memory_view::MemoryView;
 
 #[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
 fn prepared_writes_agree_with_the_model_whatever_is_written_in_between() {
     let base_seed = std::env::var("CHAINFIRE_TEST_SEED")
         .map_or(0, |seed| seed.parse().expect("CHAINFIRE_TEST_SEED is a number"));

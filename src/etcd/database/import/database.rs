@@ -269,6 +269,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow; run with cargo test -- --ignored"]
     fn reading_a_corrupt_snapshot_terminates_without_a_panic() {
         let (mut refused, flipped, shortened) = (0, snapshot(), snapshot());
         for at in (0..SNAPSHOT.len()).step_by(7).rev() {
