@@ -2,9 +2,7 @@
 //!
 //! Test builds put a *scheduling point* before each lock, at which another thread may run first.
 //! The torture tests yield or sleep there at random, and the crate's tests can hand the choice to a
-//! schedule explorer. `clippy.toml` bans the locks that have no such point.
-
-#![allow(clippy::disallowed_types, reason = "every other module gets its locks here")]
+//! schedule explorer.
 
 #[cfg(any(test, all(feature = "planted-faults", not(any(simulation, fuzzing)))))]
 mod instrumented;

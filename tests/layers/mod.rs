@@ -167,6 +167,18 @@ fn violations(relative: &Path, text: &str) -> Vec<String> {
 }
 
 #[test]
+fn only_sync_names_the_locks_that_have_no_scheduling_point() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut files = Vec::new();
+    source_files(&root, &mut files);
+    files.retain(|file| fs::read_to_string(file).unwrap().contains("parking_lot::"));
+    assert!(
+        !files.is_empty() && files.iter().all(|it| it.starts_with(root.join("sync"))),
+        "{files:?}"
+    );
+}
+
+#[test]
 fn imports_only_go_down() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
