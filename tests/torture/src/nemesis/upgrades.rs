@@ -6,6 +6,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use chainfire::client::{Step, Txn};
+use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange};
+
 use super::members::{Disruption, await_join, leave};
 use super::old_client;
 use super::operator::join_new_node;
@@ -14,6 +17,8 @@ use crate::random::Rng;
 
 /// How long any one step may take.
 const STEP_MAX: Duration = Duration::from_secs(60);
+/// The size of a write that only makes the log grow.
+const FILLER_BYTES: usize = 16 << 10;
 /// The slot in which nodes join.
 const SPARE: usize = 3;
 /// What both releases log when members diverge or a node discards its data.
@@ -89,7 +94,13 @@ async fn lead_the_other_release(
     }
     c.kill(follower);
     let held = applied_index(c).await + 100.0;
+    let client = c.client_of_all(5_000, 2_000, true);
     until(c, "the log to be purged", async |c| {
+        // The log must grow however slowly the clients write. These writes make no revision.
+        let (range, target) = (KeyRange::single("filler"), CompareTarget::Version(1));
+        let never = Compare { range, target, operator: CompareOperator::Equal };
+        let filler = Txn::new().when([never]).then([Step::put("filler", vec![7; FILLER_BYTES])]);
+        let _outcome_is_irrelevant = client.txn(filler).await;
         c.metric(leader, "chainfire_raft_purged_log_index").await > Some(held)
     })
     .await?;
