@@ -185,7 +185,8 @@ impl Cluster {
             .map_err(|error| error.to_string())?;
         let extra = std::env::var("TORTURE_CONFIG").unwrap_or_default();
         // By default a node on two processors has one worker, and its tasks never run in parallel.
-        let workers = [4, 8, 4, 8, 4, 4, 4, 1][(seed % 8) as usize];
+        // The default seed leaves a remainder of 7, and must not be the run with one worker.
+        let workers = [4, 8, 4, 1, 4, 8, 4, 4][(seed % 8) as usize];
         let config = format!("worker_threads = {workers}\n{}{extra}", machines.config);
         fs::write(root.join("node.toml"), config).map_err(|error| error.to_string())?;
         let network = machines.switch.then(|| Network::new(machines.slots, seed)).transpose()?;
