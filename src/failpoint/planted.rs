@@ -13,6 +13,8 @@ pub(crate) enum Fault {
     StaleReadIndex,
     /// The vote in a follower's read request confirms the leader, however many voters there are.
     FollowerVoteSuffices,
+    /// A member whose log lost entries votes for a candidate that lacks them.
+    VoteIgnoresLostEntries,
     /// Unparseable data at the end of the journal is treated as never acknowledged.
     DroppedJournalTail,
     /// A log block of which only some sectors were written is treated as corrupt.
@@ -49,9 +51,10 @@ pub(crate) enum Fault {
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 17] = [
+    const ALL: &[Self] = &[
         Self::StaleReadIndex,
         Self::FollowerVoteSuffices,
+        Self::VoteIgnoresLostEntries,
         Self::DroppedJournalTail,
         Self::TornWriteIsDamage,
         Self::NoChecksum,
@@ -73,6 +76,7 @@ impl Fault {
         match self {
             Self::StaleReadIndex => "stale-read-index",
             Self::FollowerVoteSuffices => "follower-vote-suffices",
+            Self::VoteIgnoresLostEntries => "vote-ignores-lost-entries",
             Self::DroppedJournalTail => "dropped-journal-tail",
             Self::TornWriteIsDamage => "torn-write-is-damage",
             Self::NoChecksum => "no-checksum",
@@ -94,7 +98,7 @@ impl Fault {
     /// Returns the fault with this name. It panics on an unknown name, because a test that plants
     /// no fault proves nothing.
     fn named(name: &str) -> Self {
-        let known = Self::ALL.into_iter().find(|fault| fault.name() == name);
+        let known = Self::ALL.iter().copied().find(|fault| fault.name() == name);
         known.unwrap_or_else(|| panic!("CHAINFIRE_PLANTED_FAULT: no fault is called {name:?}"))
     }
 }
@@ -133,7 +137,7 @@ mod tests {
 
     #[test]
     fn every_fault_has_a_unique_name() {
-        for fault in Fault::ALL {
+        for &fault in Fault::ALL {
             assert_eq!(Fault::named(fault.name()), fault);
         }
     }

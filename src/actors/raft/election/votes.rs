@@ -10,6 +10,7 @@ use crate::actors::trust::Duty;
 use crate::consensus::{
     TypeConfig, log_id_from_openraft, log_id_to_openraft, vote_from_openraft, vote_to_openraft,
 };
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{PeerRefusal, TransferLeaderRequest, VoteRequest, VoteResponse};
 use crate::types::{Distrust, LogId, Vote};
 
@@ -78,6 +79,7 @@ impl Election {
             reasons.iter().all(|reason| matches!(reason, Distrust::LogLostEntries { .. }));
         match lost {
             Some(_) if lost_alone && candidate >= lost => Ok(()),
+            Some(_) if lost_alone && planted(Fault::VoteIgnoresLostEntries) => Ok(()),
             _ => Err(refusal),
         }
     }
