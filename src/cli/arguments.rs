@@ -21,7 +21,7 @@ use super::global::GlobalOptions;
 use super::keygen::KeygenArguments;
 use super::lease::LeaseCommand;
 use super::lock::{ElectArguments, LockArguments};
-use super::members::{JoinCommand, MemberCommand, UpgradeCommand};
+use super::members::{JoinCommand, MemberCommand};
 use super::presign::PresignArguments;
 use super::put::PutArguments;
 use super::rollback::RollbackArguments;
@@ -34,6 +34,7 @@ use super::status::StatusArguments;
 use super::transfer::{ExportArguments, ImportArguments};
 use super::txn::TxnArguments;
 use super::ui::UiArguments;
+use super::upgrade::UpgradeCommand;
 use super::watch::WatchArguments;
 
 /// A strongly consistent, replicated key-value store.

@@ -1,4 +1,4 @@
-//! `member ...`, `join status`, `move-leader` and `upgrade finish`.
+//! `member ...`, `join status` and `move-leader`.
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -7,7 +7,7 @@ use super::cluster::table;
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::terminal::Terminal;
-use crate::client::{ChangeMember, Cluster, Error, Failure};
+use crate::client::{ChangeMember, Cluster};
 use crate::json::{JoinJson, MemberJson, member_role};
 use crate::types::{JoinStatus, JoinTarget, Member, NodeId};
 
@@ -129,36 +129,6 @@ fn role(learner: bool) -> JoinTarget {
     if learner { JoinTarget::Learner } else { JoinTarget::Voter }
 }
 
-/// The subcommands of `upgrade`.
-#[derive(Debug, Subcommand)]
-pub(super) enum UpgradeCommand {
-    /// Switch the cluster to the new data format; no member can be rolled back afterwards
-    Finish,
-}
-
-/// Finishes an upgrade.
-pub(super) async fn finish_upgrade(
-    global: &GlobalOptions,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    let cluster = global.one_shot_client()?.connect().await?.cluster();
-    // A leader of the old release knows no newer format, and would report success.
-    let published = cluster.members().await?.into_iter().map(|member| member.client_addr);
-    let mut endpoints = global.endpoints.clone();
-    endpoints.extend(published.filter(|it| !it.is_empty() && !global.endpoints.contains(it)));
-    let statuses =
-        global.at(endpoints).one_shot_client()?.build()?.cluster().status_of_each().await;
-    let statuses = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
-    let newest = statuses().map(|status| status.reads_format).max();
-    if let Some(old) = statuses().find(|status| Some(status.reads_format) < newest) {
-        let reason =
-            format!("member {} runs an older release; upgrade every member first", old.name);
-        return Err(Error::Failed(Failure::Refused { reason }).into());
-    }
-    change(global, cluster.finish_upgrade(), "is the leader; the upgrade is finished", terminal)
-        .await
-}
-
 /// Transfers leadership to another voter.
 pub(super) async fn move_leader(
     global: &GlobalOptions,
@@ -179,7 +149,7 @@ async fn change(
     report(global, node_id, format!("node {node_id} {confirmation}"), terminal)
 }
 
-fn report(
+pub(super) fn report(
     global: &GlobalOptions,
     node_id: NodeId,
     line: String,

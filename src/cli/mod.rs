@@ -71,6 +71,7 @@ mod top;
 mod transfer;
 mod txn;
 mod ui;
+mod upgrade;
 pub mod version;
 mod watch;
 
@@ -85,8 +86,9 @@ use alarms::AlarmCommand;
 use arguments::{Arguments, ClusterCommand, Command};
 use failure::CommandError;
 use global::GlobalOptions;
-use members::{JoinCommand, UpgradeCommand};
+use members::JoinCommand;
 use terminal::Terminal;
+use upgrade::UpgradeCommand;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -191,7 +193,7 @@ fn dispatch<'a>(
         Command::Snapshot { command } => snapshot::run(global, command, terminal).boxed_local(),
         Command::MoveLeader { to } => members::move_leader(global, to, terminal).boxed_local(),
         Command::Upgrade { command: UpgradeCommand::Finish } => {
-            members::finish_upgrade(global, terminal).boxed_local()
+            upgrade::finish(global, terminal).boxed_local()
         }
         Command::Bench(bench) => bench::run(global, bench, terminal).boxed_local(),
     }
