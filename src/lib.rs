@@ -70,7 +70,7 @@
 //! layer 2   storage, rpc       the log, the state and snapshots; RPC definitions and connections
 //! layer 1   access, machine, auth, consensus, config, telemetry, net, json
 //!                              authorization; the pure state machine; signatures; sockets and TLS
-//! layer 0   types, clock, entropy, sha256, sync, runtime, failpoint, input, bounded, budget, wait, platform
+//! layer 0   types, advice, clock, entropy, sha256, sync, runtime, failpoint, input, bounded, budget, wait, platform
 //!                              plain data; the only access to clocks, randomness, SHA-256, locks and
 //!                              new tasks; fault injection and waiting for tests
 //! beside    client             imports only layer 0, auth, net, rpc::api and rpc::transport
@@ -109,6 +109,8 @@ pub mod access;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod actors;
+#[doc(hidden)]
+pub mod advice;
 mod bounded;
 #[cfg(feature = "server")]
 mod budget;

@@ -4,6 +4,8 @@ use std::process::ExitCode;
 
 use tokio::sync::watch;
 
+use crate::advice::Advice;
+
 /// The reason why a node stopped. Each has its own exit code, so that service managers and
 /// operators can distinguish them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,7 +31,8 @@ pub enum ExitReason {
     /// The node is no longer a member.
     #[error(
         "this node was removed from the cluster and no longer serves; to use the machine again, \
-         check that the cluster is healthy, move the data directory aside and start it with --join"
+         check that the cluster is healthy, move the data directory aside and {}",
+        Advice::StartJoining
     )]
     Removed,
     /// The cluster has registered another data directory under this node's ID.

@@ -10,9 +10,7 @@ use super::tls::TlsArgumentsError;
 use crate::auth::{CredentialsError, KeyFileError};
 use crate::client::{Error, Failure};
 use crate::rpc::transport::rejection::{Rejection, Rejections};
-use crate::types::OperationError;
-use crate::types::conditions::READ_ONLY;
-use crate::types::legacy::replies::means_no_quorum;
+use crate::types::{OperationError, Refusal};
 
 /// Why a command failed. The message is one line that says what to do next.
 #[derive(Debug, thiserror::Error)]
@@ -314,6 +312,16 @@ fn rejection_label(rejection: Rejection) -> &'static str {
 
 /// Formats a client error for the command line, with advice.
 fn describe(error: &Error) -> String {
+    match error.refusal() {
+        Some(Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. }) => {
+            return format!(
+                "{error}; the cluster may have lost quorum: check it with 'chainfire status'"
+            );
+        }
+        Some(Refusal::Outdated) => return format!("{error}; try again, or increase --timeout"),
+        Some(refusal) => return format!("refused: {refusal}"),
+        None => {}
+    }
     let text = match error {
         Error::Failed(Failure::Operation(OperationError::LeaseNotFound { lease })) => {
             format!("lease {lease:016x} does not exist")
@@ -333,13 +341,9 @@ fn next_step(error: &Error) -> &'static str {
         Error::Failed(failure) => failure,
     };
     match failure {
-        Failure::Unavailable { reason } if means_no_quorum(reason) => {
-            "; the cluster may have lost quorum: check it with 'chainfire status'"
-        }
         Failure::Unavailable { .. } => {
             "; check that the nodes are running and --endpoints is correct, or increase --timeout"
         }
-        Failure::PermissionDenied { reason } if reason == READ_ONLY => "",
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
             OperationError::FutureRevision { .. } => {

@@ -8,7 +8,7 @@
 //! - [`Error::Unknown`]: it may or may not be applied. Every ambiguous case is `Unknown`, even if
 //!   success or failure is far more likely.
 
-use crate::types::{OperationError, WatchEnd};
+use crate::types::{OperationError, Refusal, WatchEnd};
 
 /// The error of a client request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -97,6 +97,20 @@ impl Error {
     pub fn operation(&self) -> Option<&OperationError> {
         match self {
             Self::Failed(Failure::Operation(error)) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Returns the cause, if the variant is more general.
+    #[doc(hidden)]
+    pub fn refusal(&self) -> Option<Refusal> {
+        let Self::Failed(failure) = self else { return None };
+        match failure {
+            Failure::PermissionDenied { reason } | Failure::Refused { reason } => {
+                Refusal::of_reason(reason)
+            }
+            Failure::Unavailable { reason } => Refusal::of_unavailable(reason),
+            Failure::WatchEnded(end) => Refusal::of_watch(end),
             _ => None,
         }
     }

@@ -16,8 +16,8 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::actors::watch::StreamFault;
-use crate::types::conditions::READ_ONLY;
-use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
+use crate::advice::Dialect;
+use crate::types::{AccessError, OperationError, Refusal, RequestError, WatchEnd};
 
 /// The limit on a response that goes through the log.
 pub(super) const RESPONSE_BYTES: &str = "response_bytes";
@@ -224,9 +224,30 @@ impl From<Failure> for Status {
     }
 }
 
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. } => Self::NO_LEADER,
+            // There is a leader, and the write has waited in vain.
+            Refusal::Outdated => Self::TIMED_OUT,
+            Refusal::ReadOnly
+            | Refusal::Importing
+            | Refusal::Repeated
+            | Refusal::CannotVote { .. }
+            | Refusal::LosesQuorum { .. } => {
+                let message = refusal.message(Dialect::Etcd);
+                Self::custom(Code::FailedPrecondition, format!("etcdserver: {message}"))
+            }
+        }
+    }
+}
+
 impl From<OperationError> for Failure {
     fn from(error: OperationError) -> Self {
         use OperationError as Error;
+        if let Some(refusal) = Refusal::of_apply(&error) {
+            return refusal.into();
+        }
         match error {
             Error::FutureRevision { .. } => Self::FUTURE_REVISION,
             Error::Compacted { .. } => Self::COMPACTED,
@@ -239,9 +260,6 @@ impl From<OperationError> for Failure {
             Error::LeaseExists { .. } => precondition("etcdserver: lease already exists"),
             Error::LeaseTtlTooLong { .. } => {
                 Self::new(Code::OutOfRange, "etcdserver: too large lease TTL")
-            }
-            Error::PermissionDenied { reason } if reason == READ_ONLY => {
-                Self::custom(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             Error::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             Error::Access(error) => error.into(),
@@ -311,6 +329,9 @@ impl From<AccessError> for Failure {
 
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
+        if let Some(refusal) = Refusal::of(&error) {
+            return refusal.into();
+        }
         match error {
             RequestError::Operation(error) => error.into(),
             RequestError::OutcomeUnknown { .. } | RequestError::DeleteUnderWay { .. } => {
@@ -326,9 +347,6 @@ impl From<RequestError> for Failure {
             }
             RequestError::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             RequestError::Refused { reason } => {
-                // The leader, which may run any release, wrote this text. Drop the advice about
-                // `--force`, which etcd's clients do not have.
-                let reason = reason.split(", or give --force").next().unwrap_or_default();
                 Self::custom(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             RequestError::NoSpace { .. } => {
@@ -343,7 +361,9 @@ impl From<WatchEnd> for Failure {
     fn from(end: WatchEnd) -> Self {
         match end {
             WatchEnd::Compacted { .. } => Self::COMPACTED,
-            WatchEnd::PermissionDenied { .. } => Self::PERMISSION_DENIED,
+            WatchEnd::PermissionDenied { .. } => {
+                Refusal::of_watch(&end).map_or(Self::PERMISSION_DENIED, Self::from)
+            }
             WatchEnd::TooMany { .. } => Self::TOO_MANY_REQUESTS.of_limit("watches"),
             WatchEnd::DuplicateId => {
                 invalid("mvcc: duplicate watch ID provided on the WatchStream")
@@ -357,6 +377,20 @@ impl From<WatchEnd> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_state_of_the_cluster_is_no_denial_and_its_advice_suits_etcdctl() {
+        for failure in [
+            Failure::from(Refusal::ReadOnly.in_apply()),
+            Refusal::Importing.in_apply().into(),
+            WatchEnd::from(Refusal::Importing).into(),
+            RequestError::from(Refusal::CannotVote { node: 2 }).into(),
+            RequestError::from(Refusal::LosesQuorum { alive: 1, voters: 2 }).into(),
+        ] {
+            assert_eq!(failure.code(), Code::FailedPrecondition, "{failure}");
+            assert!(!failure.text().contains("--force"), "{failure}");
+        }
+    }
 
     #[test]
     fn retryable_errors_are_unavailable_and_unknown_outcomes_are_not() {

@@ -22,6 +22,7 @@ use super::websocket::WebSocketCall;
 use super::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use super::{Api, Trusted, jwt};
 use crate::actors::Keyring;
+use crate::advice::Advice;
 use crate::auth::password::{self, PASSWORD_BYTES_MAX};
 use crate::auth::web_page::is_foreign;
 use crate::auth::{JWT_ID, TRUSTED_ID};
@@ -142,7 +143,8 @@ impl Api {
             tracing::warn!(
                 %remote, common_name = ?name.unwrap_or_default(),
                 "the certificate of an etcd client names no active user; create it with \
-                 'chainfire user add' and grant it a role"
+                 {} and grant it a role",
+                Advice::AddUser
             );
         }
     }

@@ -2,13 +2,16 @@
 
 use std::io;
 
+use crate::advice::Advice;
+
 /// Why a TLS handshake failed. No data of the protocol above was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The other end sent something other than TLS, or closed the connection without responding.
     #[error(
-        "the node does not use TLS on this port, or accepts no more connections; leave --tls-ca \
-         out to connect without TLS"
+        "the node does not use TLS on this port, or accepts no more connections; {} to connect \
+         without TLS",
+        Advice::DisableTls
     )]
     NotTls,
     /// The host of the address is not a valid name for a certificate.
@@ -20,7 +23,8 @@ pub enum TlsError {
     /// Another CA signed the other end's certificate.
     #[error(
         "the other end's certificate is not signed by the configured CA; specify the CA that \
-         signed it (--tls-ca, for a node 'ca')"
+         signed it ({})",
+        Advice::CaFlag
     )]
     UnknownIssuer,
     /// The other end's certificate is not valid for the host.
@@ -40,8 +44,8 @@ pub enum TlsError {
     Expired,
     /// The other end requires a client certificate, and we offered none.
     #[error(
-        "the node requires a client certificate; specify --tls-cert FILE and --tls-key FILE, \
-         signed by the CA that it trusts"
+        "the node requires a client certificate; specify {}, signed by the CA that it trusts",
+        Advice::CertificateFlags
     )]
     CertificateWanted,
     /// The other end offered no certificate.

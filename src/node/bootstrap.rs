@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep};
 use super::discovery::Discovery;
 use crate::actors::raft::ConsensusError;
 use crate::actors::{ExitReason, RaftMembers};
+use crate::advice::Advice;
 use crate::config::InitialCluster;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnections};
 use crate::sha256::Sha256;
@@ -161,14 +162,15 @@ fn log_waiting(verdict: &Verdict, initial_members: &BTreeMap<NodeId, PeerAddress
         Verdict::Wait { holder } => tracing::warn!(
             initial_member = name(holder),
             "an initial member already has the cluster's data and this node has none; waiting for \
-             the log. If this node has lost its data, stop it, remove it with 'chainfire member \
-             remove' and start it with --join"
+             the log. If this node has lost its data, stop it, remove it with {} and {}",
+            Advice::RemoveMember(None),
+            Advice::StartJoining
         ),
         Verdict::Retry { silent, reason } => tracing::warn!(
             initial_members = silent.iter().map(name).collect::<Vec<_>>().join(", "),
             reason,
-            "waiting for every initial member to respond; start these, or correct \
-             --initial-cluster"
+            "waiting for every initial member to respond; start these, {}",
+            Advice::CorrectInitialCluster
         ),
     }
 }

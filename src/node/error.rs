@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use crate::actors::raft::ConsensusError;
+use crate::advice::Advice;
 use crate::auth::KeyFileError;
 use crate::config::ConfigError;
 use crate::net::ListenError;
@@ -55,8 +56,9 @@ pub enum StartError {
     /// The data directory was created from a snapshot or a copy and is not yet assigned to a
     /// member.
     #[error(
-        "{path} contains data of cluster {cluster_id} but no member identity; add --join, or, to \
-         replace that cluster, restore into an empty directory with --new-cluster"
+        "{path} contains data of cluster {cluster_id} but no member identity; add {}, or, to \
+         replace that cluster, restore into an empty directory with --new-cluster",
+        Advice::JoinFlag
     )]
     Detached {
         /// The directory.
@@ -180,16 +182,18 @@ pub enum JoinError {
     #[error("the cluster refused the join: {0}")]
     Refused(RequestError),
     /// No member responded.
-    #[error("cannot join the cluster: {0}; check that the members in --join are running")]
+    #[error("cannot join the cluster: {0}; check that the members in {flag} are running", flag = Advice::ContactsFlag)]
     NoResponse(String),
     /// The address is not the client address of a member, or the cluster key does not match.
     #[error(
-        "cannot join the cluster: {0}; check that --join lists client addresses of members, and \
-         that --cluster-key is their cluster's key file"
+        "cannot join the cluster: {0}; check that {flag} lists {addresses} of members, and \
+         that --cluster-key is their cluster's key file",
+        flag = Advice::ContactsFlag,
+        addresses = Advice::ContactAddresses
     )]
     NotThere(String),
     /// A member sent an unexpected response.
-    #[error("unexpected response from {0}; check that --join lists members of the cluster")]
+    #[error("unexpected response from {0}; check that {flag} lists members of the cluster", flag = Advice::ContactsFlag)]
     Nonsense(String),
     /// The record of the join could not be read or written.
     #[error(transparent)]
@@ -203,7 +207,9 @@ pub enum HealError {
     #[error(
         "{} cannot be used: {reason}; no other member is known to repair it from: keep this directory \
          and restore a backup ('chainfire snapshot restore FILE --new-cluster --data-dir NEW'), or, \
-         if a healthy majority has the data, move the directory aside and start the node with --join", path.display()
+         if a healthy majority has the data, move the directory aside and start the node with {}",
+        path.display(),
+        Advice::JoinFlag
     )]
     Alone {
         /// The data directory.

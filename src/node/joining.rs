@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::discovery::Discovery;
 use super::error::{JoinError, StartError};
 use crate::actors::{Exit, ExitReason, RaftHandle};
+use crate::advice::Advice;
 use crate::auth::{CLIENT_SERVICE, ClusterKey};
 use crate::config::NodeConfig;
 use crate::entropy;
@@ -239,7 +240,8 @@ async fn request_join(
                 tracing::warn!(
                     contact,
                     reason,
-                    "this member rejected the join request; see --join"
+                    "this member rejected the join request; see {}",
+                    Advice::ContactsFlag
                 );
             }
         }

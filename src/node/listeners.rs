@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::tls::Certificates;
+use crate::advice::Advice;
 use crate::config::{EtcdMode, ListenEtcd, ListenUrl, NodeConfig, OptionalListener};
 use crate::net::tls::TlsServer;
 use crate::net::{ListenError, Listener};
@@ -89,7 +90,8 @@ impl Listeners {
                     listener = name,
                     address = %listener.local_addr(),
                     "other machines connect without TLS, so anyone on the network can read keys \
-                     and values; see the section [tls]"
+                     and values; {}",
+                    Advice::EnableTls
                 );
             }
         }

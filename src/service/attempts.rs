@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::request_ids::RequestIdPool;
 use super::session::Session;
-use crate::types::{OperationError, RequestError, RequestId};
+use crate::types::{OperationError, Refusal, RequestError, RequestId};
 
 /// How often a pending attempt checks whether a new leader was elected.
 const LEADER_POLL: Duration = Duration::from_secs(2);
@@ -94,10 +94,11 @@ impl Attempts<'_> {
                 OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. },
             ) => true,
             // The state machine cannot check credentials such as certificates, but this node can.
-            RequestError::Operation(OperationError::PermissionDenied { .. }) => {
+            _ if error.is_denied_in_apply() => {
                 self.session.backend.raft.access().revision != auth_revision
             }
-            _ => false,
+            // A new request ID gets the cause, which was not stored.
+            _ => Refusal::of(error) == Some(Refusal::Repeated),
         }
     }
 

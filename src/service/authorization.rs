@@ -12,8 +12,8 @@ use crate::actors::Credential;
 use crate::auth::TRUSTED_ID;
 use crate::rpc::transport::SessionUser;
 use crate::telemetry::{SlowLog, SlowPart};
-use crate::types::import::{IN_PROGRESS, is_held_back};
-use crate::types::{AccessTables, Principal, RequestError, RequestId, RequestName};
+use crate::types::import::is_held_back;
+use crate::types::{AccessTables, Principal, Refusal, RequestError, RequestId, RequestName};
 
 /// The user at the other end of a connection, or the one that signed a request.
 pub(super) struct CallerIdentity {
@@ -113,7 +113,7 @@ impl CallerIdentity {
                 _ => false,
             };
         if is_refused {
-            return Err(RequestError::Refused { reason: IN_PROGRESS.to_owned() });
+            return Err(Refusal::Importing.into());
         }
         Ok(())
     }

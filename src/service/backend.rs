@@ -15,8 +15,8 @@ use crate::auth::password::BCRYPT_COST;
 use crate::budget::Budget;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
-use crate::types::RequestError;
 use crate::types::conditions::Directories;
+use crate::types::{Refusal, RequestError};
 
 /// Everything that all sessions of a node share.
 pub struct Backend {
@@ -91,12 +91,7 @@ impl Backend {
         if without <= max {
             return Ok(());
         }
-        let reason = format!(
-            "this node has had no leader for {} s, so its data may be stale; use another \
-             node, or allow stale reads with --stale-reads",
-            without.as_secs()
-        );
-        Err(RequestError::Unavailable { reason })
+        Err(Refusal::Stale { seconds: without.as_secs() }.into())
     }
 
     /// Returns the replicated time that this node has applied, in milliseconds.

@@ -6,7 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::AccessError;
+use super::{AccessError, Refusal};
+use crate::advice::Advice;
 
 /// Why the state machine refused an operation. Nothing of it was applied. Variants are only ever
 /// appended.
@@ -128,8 +129,9 @@ pub enum OperationError {
     /// The node's ID belongs to another data directory.
     #[error(
         "node {node_id} is known with another data directory; if a healthy majority has the \
-         data, remove it with 'chainfire member remove {node_id}', move the directory aside and \
-         start it with --join"
+         data, remove it with {}, move the directory aside and {}",
+        Advice::RemoveMember(Some(*node_id)),
+        Advice::StartJoining
     )]
     OtherIncarnation {
         /// The node.
@@ -251,7 +253,9 @@ pub(crate) fn stale_start(node_id: u64, counter: u64) -> String {
         "this data directory of node {node_id} is a copy, or was restored from an older copy: it \
          does not continue start {counter}, the last one that the cluster accepted; start the \
          directory that ran last, or, if a healthy majority has the data, remove the node with \
-         'chainfire member remove {node_id}', move this directory aside and start it with --join"
+         {}, move this directory aside and {}",
+        Advice::RemoveMember(Some(node_id)),
+        Advice::StartJoining
     )
 }
 
@@ -340,8 +344,8 @@ impl RequestError {
     /// Returns the kind of error in one word, for metrics and the audit log.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Operation(OperationError::PermissionDenied { .. })
-            | Self::PermissionDenied { .. } => "denied",
+            Self::PermissionDenied { .. } => "denied",
+            Self::Operation(_) if self.is_denied_in_apply() => "denied",
             Self::Operation(_) | Self::Refused { .. } => "refused",
             Self::OutcomeUnknown { .. } => "unknown",
             Self::Unavailable { .. } => "unavailable",
@@ -351,6 +355,12 @@ impl RequestError {
             Self::DeleteUnderWay { .. } => "under_way",
             Self::NoSpace { .. } => "no_space",
         }
+    }
+
+    /// Returns whether the state machine found that the caller lacks a permission.
+    pub(crate) fn is_denied_in_apply(&self) -> bool {
+        matches!(self, Self::Operation(OperationError::PermissionDenied { .. }))
+            && Refusal::of(self).is_none()
     }
 
     /// Returns whether the request may have been applied, fully or in part. If so, the failure of a

@@ -1,7 +1,7 @@
 //! Data types of requests, responses and log entries.
 //!
 //! This module does no I/O, reads no clock and generates no random numbers. Every other module may
-//! import it; it imports no other.
+//! import it; it imports only `advice`.
 //!
 //! Types that derive `Serialize` travel on the wire or are stored on disk in the postcard encoding.
 //! Their fields and variants are only ever **appended**, because postcard identifies variants by
@@ -64,6 +64,8 @@ pub mod operation;
 pub mod principal;
 #[doc(hidden)]
 pub mod rates;
+#[doc(hidden)]
+pub mod refusal;
 #[doc(hidden)]
 pub mod response;
 #[doc(hidden)]
@@ -143,6 +145,8 @@ pub use operation::Operation;
 pub use principal::Principal;
 #[doc(hidden)]
 pub use rates::{RATE_STEP_SECONDS, RATE_STEPS_MAX};
+#[doc(hidden)]
+pub use refusal::Refusal;
 #[doc(hidden)]
 pub use response::{OperationResponse, Written};
 #[doc(hidden)]

@@ -24,6 +24,7 @@ const LAYERS: &[(u8, &[&str])] = &[
         0,
         &[
             "types",
+            "advice",
             "bounded",
             "budget",
             "clock",
@@ -49,6 +50,7 @@ const LAYERS: &[(u8, &[&str])] = &[
 /// Pairs of modules in one layer, where the second may import the first.
 const BELOW: &[(&str, &str)] = &[
     ("access", "machine"),
+    ("advice", "types"),
     ("auth", "net"),
     ("clock", "wait"),
     ("entropy", "sync"),

@@ -27,7 +27,7 @@ pub(super) async fn run(
     let access = connect_as_node(global, ClusterKey::load(cluster_key)?).await;
     let access = access.map_err(|error| blame_key_file(error, cluster_key))?;
     let key = access.create_key(ROOT).await.map_err(|error| match error {
-        Error::Failed(Failure::PermissionDenied { .. }) => {
+        Error::Failed(Failure::PermissionDenied { .. }) if error.refusal().is_none() => {
             let reason = "the node runs an older release; name an upgraded one in --endpoints";
             Error::Failed(Failure::Refused { reason: reason.to_owned() })
         }

@@ -80,8 +80,11 @@ impl Driver for Native {
                 Failure::Unavailable { .. } => "unavailable",
                 Failure::Overloaded => "overloaded",
                 Failure::NoSpace(_) => "no space",
-                Failure::PermissionDenied { .. } => "permission denied",
+                Failure::PermissionDenied { .. } if error.refusal().is_none() => {
+                    "permission denied"
+                }
                 Failure::Operation(_)
+                | Failure::PermissionDenied { .. }
                 | Failure::Refused { .. }
                 | Failure::WatchEnded(_)
                 | Failure::LeaseLost => "refused by the store",

@@ -149,7 +149,7 @@ impl Check<'_> {
         let url = url.unwrap_or("http://localhost:2379".to_owned());
         self.print("source", format!("a snapshot from {url}"))?;
         let file = self.runtime.block_on(download_from(url, self.config.tls.http.as_ref()));
-        Ok(file.map_err(reword)?.try_clone()?)
+        Ok(file?.try_clone()?)
     }
 
     /// Converts the data, and prints the figures.
@@ -258,18 +258,4 @@ impl Check<'_> {
 fn try_rename(parent: &Path) -> io::Result<()> {
     let (from, to) = (tempfile::tempdir_in(parent)?, tempfile::tempdir_in(parent)?);
     fs::rename(from.path(), to.path())
-}
-
-/// Replaces the importer's flags in its advice by their equivalents for `chainfire etcd`.
-fn reword(error: CommandError) -> CommandError {
-    let names = [
-        ("--from-etcd", "--data-dir or --advertise-client-urls"),
-        ("--etcd-user", "ETCDCTL_USER"),
-        ("--etcd-cert", "ETCDCTL_CERT"),
-        ("--etcd-key", "ETCDCTL_KEY"),
-        ("--etcd-ca FILE", "ETCDCTL_CACERT"),
-    ];
-    CommandError::Refused(
-        names.iter().fold(error.line(), |text, (flag, name)| text.replace(flag, name)),
-    )
 }

@@ -15,7 +15,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::FlagError;
-use super::advice::reword;
 use super::sources::FlagValues;
 use crate::cli::log_output::LogOutput;
 use crate::cli::logging::parse_filter;
@@ -115,8 +114,7 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        let may_advise = matches!(field.name(), "message" | "error" | "reason");
-        self.insert(field, if may_advise { reword(value.to_owned()) } else { value.to_owned() });
+        self.insert(field, value);
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {

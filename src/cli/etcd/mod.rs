@@ -7,7 +7,6 @@
 //! # Invariants
 //! - A flag about security or durability is honoured or refused, unless it only weakens them.
 
-mod advice;
 mod auto_tls;
 mod check;
 mod config;
@@ -28,6 +27,7 @@ use std::process::ExitCode;
 
 use super::failure::CommandError;
 use super::logging::FILTER_VARIABLE;
+use crate::advice::Dialect;
 use crate::etcd::ETCD_VERSION;
 use crate::node;
 use config::Plan;
@@ -76,6 +76,7 @@ pub(super) fn flags_of(mut arguments: Vec<OsString>) -> Option<Vec<OsString>> {
 
 /// Runs the node. The exit code gives the reason why it stopped.
 pub(super) fn run(arguments: &[OsString]) -> ExitCode {
+    Dialect::Etcd.adopt();
     try_run(arguments)
         .unwrap_or_else(|error| super::report(&CommandError::Usage(error.to_string())))
 }

@@ -169,3 +169,32 @@ fn a_token_may_start_with_a_dash() {
         assert_eq!(given.expect("valid").text("initial-cluster-token"), token);
     }
 }
+
+#[test]
+fn advice_names_only_etcds_flags() {
+    use crate::net::TlsError;
+    use crate::node::{ExitReason, JoinError};
+    use crate::rpc::transport::Refusal;
+
+    crate::advice::Dialect::Etcd.adopt_in_this_thread();
+    let messages: [&dyn ToString; 12] = [
+        &ExitReason::Removed,
+        &ExitReason::OtherClusterKey,
+        &JoinError::NoResponse(String::new()),
+        &JoinError::NotThere(String::new()),
+        &JoinError::Nonsense(String::new()),
+        &Refusal::OtherIncarnation { node_id: 1 },
+        &Refusal::StaleStart { node_id: 1, counter: 1 },
+        &TlsError::NotTls,
+        &TlsError::UnknownIssuer,
+        &TlsError::CertificateWanted,
+        &crate::types::OperationError::OtherIncarnation { node_id: 1 },
+        &crate::storage::StorageError::Missing { path: "log".into() },
+    ];
+    for message in messages.map(ToString::to_string) {
+        let mut flags =
+            message.split([' ', '(', ')', '=', ',']).filter_map(|it| it.strip_prefix("--"));
+        assert!(flags.all(|flag| super::flags::treatment(flag).is_some()), "{message}");
+        assert!(!message.contains("chainfire member"), "{message}");
+    }
+}

@@ -34,6 +34,7 @@ use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::output::Output;
 use super::terminal::Terminal;
+use crate::types::Refusal;
 use input::KeyArgument;
 use restore::{DetachArguments, RestoreArguments};
 
@@ -198,7 +199,7 @@ async fn save_read_only(
     let cluster = global.client()?.connect().await?.cluster();
     let was_read_only = cluster.conditions().await?.is_read_only;
     cluster.set_read_only(true).await?;
-    terminal.warn(crate::types::conditions::READ_ONLY);
+    terminal.warn(&Refusal::ReadOnly.to_string());
     let saved = save(global, arguments, terminal).await;
     if saved.is_err() && !was_read_only && cluster.set_read_only(false).await.is_ok() {
         terminal.warn("no snapshot was saved, so the cluster accepts writes again");

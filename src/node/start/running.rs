@@ -24,9 +24,8 @@ use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, SharedPor
 use crate::rpc::transport::{self, Guard};
 use crate::service::{AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog};
 use crate::storage::directory::takeover::comes_from_etcd;
-use crate::types::RequestError;
 use crate::types::etcd_records::MemberUrls;
-use crate::types::import::IN_PROGRESS;
+use crate::types::{Refusal, RequestError};
 
 /// A node that takes part in its cluster.
 pub(super) struct Running {
@@ -327,7 +326,9 @@ impl Running {
             async move {
                 handles.check_ready(deadline).await?;
                 if handles.raft.access().is_importing() {
-                    return Err(RequestError::Unavailable { reason: IN_PROGRESS.to_owned() });
+                    return Err(RequestError::Unavailable {
+                        reason: Refusal::Importing.to_string(),
+                    });
                 }
                 Ok(())
             }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::advice::Advice;
 use crate::types::error::stale_start;
 use crate::types::{ClusterId, NodeId};
 
@@ -36,8 +37,10 @@ pub enum Refusal {
     /// The connecting node has another data directory than the one known under its ID.
     #[error(
         "node {node_id} is known with another data directory; a node that lost its data must join \
-         as a new one: if a healthy majority has the data, remove it with 'chainfire member \
-         remove {node_id}', move its directory aside and start it with --join"
+         as a new one: if a healthy majority has the data, remove it with {}, move its directory \
+         aside and {}",
+        Advice::RemoveMember(Some(*node_id)),
+        Advice::StartJoining
     )]
     OtherIncarnation {
         /// The node ID.

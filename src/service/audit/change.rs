@@ -6,9 +6,7 @@ use crate::access::Action;
 use crate::access::{KeySpan, RequiredPermission, visit_required_permissions};
 use crate::service::{AuditLog, AuditRecord, Decision};
 use crate::types::etcd_records::EtcdChange;
-use crate::types::{
-    AccessOperation, AccessRequest, ClusterRequest, Operation, OperationError, RequestError,
-};
+use crate::types::{AccessOperation, AccessRequest, ClusterRequest, Operation, RequestError};
 
 /// The maximum number of permissions listed in one line. A transaction may require hundreds.
 const PERMISSIONS_SHOWN_MAX: usize = 8;
@@ -37,11 +35,7 @@ impl<'a> Audited<'a> {
             Ok(revision) => (record.outcome, record.revision) = ("ok", revision),
             Err(error) => {
                 record.outcome = error.name();
-                let denied = matches!(
-                    error,
-                    RequestError::Operation(OperationError::PermissionDenied { .. })
-                );
-                if denied {
+                if error.is_denied_in_apply() {
                     record.decision = Decision::Refused(REVOKED);
                 }
             }

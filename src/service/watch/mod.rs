@@ -43,9 +43,8 @@ use crate::actors::AuthView;
 use crate::actors::watch::{ReadyWatches, Watch, WatchHub};
 use crate::machine;
 use crate::rpc::api::{WatchRequest, WatchResponse};
-use crate::types::import::IN_PROGRESS;
 use crate::types::{
-    CreateWatch, KeyRange, RangeRequest, RequestError, WatchEnd, WatchId, WatchUpdate,
+    CreateWatch, KeyRange, RangeRequest, Refusal, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
 use delivery::Shareable;
 pub(crate) use delivery::{Deliveries, Delivery};
@@ -275,7 +274,7 @@ impl Watcher {
         let backend = self.backend();
         if permitted.is_ok() && backend.auth.is_importing() && backend.raft.access().is_importing()
         {
-            return Err(WatchEnd::PermissionDenied { reason: IN_PROGRESS.to_owned() });
+            return Err(Refusal::Importing.into());
         }
         permitted.map(|permit| permit.auth_revision).map_err(|error| denied(&error))
     }

@@ -6,20 +6,31 @@
 
 mod snapshot;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
 pub use snapshot::SnapshotError;
 
 use super::envelope::EnvelopeError;
 use super::names::STATE;
+use crate::advice::Advice;
 use crate::types::Distrust;
 use crate::types::command::CommandDecodeError;
 
 /// The advice for a data directory that cannot be used. It may hold the only copy of the data.
-const REPLACE: &str = "keep this directory, which may hold the only copy; unless the node repairs \
-    itself from its peers, join a healthy cluster (--join) or restore a backup with a new directory";
+struct Replace;
+
+impl fmt::Display for Replace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "keep this directory, which may hold the only copy; unless the node repairs itself \
+             from its peers, join a healthy cluster ({}) or restore a backup with a new directory",
+            Advice::JoinFlag
+        )
+    }
+}
 
 /// A storage error.
 #[derive(Debug, thiserror::Error)]
@@ -74,7 +85,7 @@ pub enum StorageError {
     },
     /// A required file is missing.
     #[error(
-        "{} is missing, through damage or an interrupted restore; {REPLACE}",
+        "{} is missing, through damage or an interrupted restore; {Replace}",
         path.display()
     )]
     Missing {
@@ -84,7 +95,7 @@ pub enum StorageError {
     /// A part of the directory was replaced with an older copy.
     #[error(
         "{} is older than the state: the data directory mixes files from different times; \
-         restore the complete directory that was used last, or {REPLACE}",
+         restore the complete directory that was used last, or {Replace}",
         path.display()
     )]
     OutdatedFile {
@@ -107,7 +118,7 @@ pub enum StorageError {
         newest: u32,
     },
     /// A record or file is corrupt.
-    #[error("{what} in {} is corrupt: {reason}; {REPLACE}", path.display())]
+    #[error("{what} in {} is corrupt: {reason}; {Replace}", path.display())]
     Corrupt {
         /// Which record or file.
         what: &'static str,
@@ -130,7 +141,7 @@ pub enum StorageError {
     },
     /// A log entry is corrupt.
     #[error(
-        "log entry {index} in {} is corrupt: {reason}; {REPLACE}",
+        "log entry {index} in {} is corrupt: {reason}; {Replace}",
         path.display()
     )]
     CorruptEntry {
@@ -142,7 +153,7 @@ pub enum StorageError {
         reason: String,
     },
     /// A log entry is missing.
-    #[error("log entry {index} is missing in {}; {REPLACE}", path.display())]
+    #[error("log entry {index} is missing in {}; {Replace}", path.display())]
     MissingEntry {
         /// The entry's index.
         index: u64,
@@ -154,7 +165,7 @@ pub enum StorageError {
     #[error(
         "the leader's log would truncate the entries from {first} on, but those up to {applied} \
          are applied; a data directory of this cluster is corrupt or was restored from an older \
-         copy: compare the members' revisions, and on the one that is wrong, {REPLACE}"
+         copy: compare the members' revisions, and on the one that is wrong, {Replace}"
     )]
     TruncatesApplied {
         /// The first entry that was to be truncated.

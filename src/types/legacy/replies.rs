@@ -1,17 +1,6 @@
-//! Information that released nodes send only as text. No other code may depend on the text of a
-//! node's reply.
+//! Corrects the status that old releases report.
 
 use crate::types::NodeStatus;
-
-/// `RequestError::Unavailable` carries only a reason, and every release reports a missing leader or
-/// quorum with one of these phrases. Released command-line tools match on them too, so they are
-/// part of the protocol.
-const NO_QUORUM_PHRASES: [&str; 2] = ["no leader", "no quorum"];
-
-/// Returns whether a node that gave this reason is running, but reaches no leader or quorum.
-pub fn means_no_quorum(reason: &str) -> bool {
-    NO_QUORUM_PHRASES.iter().any(|phrase| reason.contains(phrase))
-}
 
 /// Returns a node's status with the number of its release.
 pub fn with_release_number(status: NodeStatus) -> NodeStatus {

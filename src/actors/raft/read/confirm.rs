@@ -23,20 +23,33 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::errors::{Fatal, LinearizableReadError, RaftError};
 use openraft::{RaftState, ReadPolicy};
 use tokio::time::sleep;
 
 use super::Reads;
 use crate::consensus::{TypeConfig, log_id_from_openraft};
 use crate::failpoint::{Fault, planted};
-use crate::rpc::peer::{Lane, PeerConnection};
-use crate::types::{LogId, NodeId};
+use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
+use crate::types::{LogId, NodeId, Refusal};
 
 /// The timeout for a voter's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How much longer than usual a response may take before the other voters are queried as well.
 const HEDGE_DELAY: Duration = Duration::from_millis(10);
+
+/// Why a read got no read index.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unconfirmed {
+    #[error("this node is not the leader")]
+    NotLeader,
+    #[error("consensus stopped: {0}")]
+    Stopped(#[from] Box<Fatal<TypeConfig>>),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Leader(#[from] PeerCallError),
+}
 
 /// The leader's state at the start of a confirmation.
 struct Leading {
@@ -58,12 +71,11 @@ impl Reads {
     pub(super) async fn confirm_leadership(
         &self,
         voted: Option<(NodeId, u64)>,
-    ) -> Result<Option<LogId>, String> {
+    ) -> Result<Option<LogId>, Unconfirmed> {
         let me = self.engine.node().node_id;
         let leading = self.engine.raft().with_raft_state(move |state| Leading::of(state, me)).await;
-        let leading = leading.map_err(|fatal| format!("consensus stopped: {fatal}"))?;
-        let Leading { term, read_at, voters, others } =
-            leading.ok_or_else(|| "this node is not the leader".to_owned())?;
+        let leading = leading.map_err(Box::new)?;
+        let Leading { term, read_at, voters, others } = leading.ok_or(Unconfirmed::NotLeader)?;
         let caller = voted.filter(|(_, voted_term)| *voted_term <= term).map(|(id, _)| id);
         let agreeing = BTreeSet::from_iter(caller.into_iter().chain([me]));
         if voters.is_quorum(&agreeing) || caller.is_some() && planted(Fault::FollowerVoteSuffices) {
@@ -94,16 +106,16 @@ impl Reads {
         self.confirm_with_heartbeats().await
     }
 
-    async fn confirm_with_heartbeats(&self) -> Result<Option<LogId>, String> {
+    async fn confirm_with_heartbeats(&self) -> Result<Option<LogId>, Unconfirmed> {
         match self.engine.raft().get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(Some(log_id_from_openraft(linearizer.read_log_id().log_id()))),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
-                Err("this node is not the leader".to_owned())
+                Err(Unconfirmed::NotLeader)
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err("no quorum responded".to_owned())
+                Err(Refusal::NoQuorum.into())
             }
-            Err(RaftError::Fatal(fatal)) => Err(format!("consensus stopped: {fatal}")),
+            Err(RaftError::Fatal(fatal)) => Err(Box::new(fatal).into()),
         }
     }
 }

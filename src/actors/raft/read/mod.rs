@@ -25,7 +25,7 @@ use crate::actors::trust::Duty;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError};
 use crate::runtime::with_deadline;
-use crate::types::{LogId, NodeId, RequestError};
+use crate::types::{LogId, NodeId, Refusal, RequestError};
 
 /// How long one round may wait for a leader and a quorum.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,8 +75,8 @@ impl Reads {
         let confirmed = self.confirm_leadership(voted);
         match timeout_at(deadline, confirmed).await {
             Ok(Ok(read_at)) => Ok(read_at),
-            Ok(Err(reason)) => Err(RequestError::Unavailable { reason }),
-            Err(_) => Err(RequestError::Unavailable { reason: "no quorum responded".to_owned() }),
+            Ok(Err(error)) => Err(RequestError::Unavailable { reason: error.to_string() }),
+            Err(_) => Err(Refusal::NoQuorum.into()),
         }
     }
 
@@ -103,7 +103,7 @@ impl Reads {
                 Leadership::Local => {
                     match timeout(attempt_max, self.confirm_leadership(None)).await {
                         Ok(confirmed) => confirmed,
-                        Err(_) => Err("no quorum responded".to_owned()),
+                        Err(_) => Err(Refusal::NoQuorum.into()),
                     }
                 }
                 Leadership::Remote { node_id, addr } => {
@@ -112,13 +112,13 @@ impl Reads {
                         Some(term) => peer.read_index_voted(term, attempt_max).await,
                         None => peer.read_index(attempt_max).await,
                     };
-                    read_at.map_err(|error: PeerCallError| error.to_string())
+                    read_at.map_err(PeerCallError::into)
                 }
-                Leadership::Unknown => Err("no leader is known".to_owned()),
+                Leadership::Unknown => Err(Refusal::NoLeader.into()),
             };
             match tried {
                 Ok(read_at) => return Ok(read_at),
-                Err(reason) => self.engine.await_leader(give_up, reason).await?,
+                Err(error) => self.engine.await_leader(give_up, error.to_string()).await?,
             }
         }
     }

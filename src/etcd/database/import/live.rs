@@ -12,6 +12,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::ImportError;
 use super::grpc::Connection;
+use crate::advice::Advice;
 use crate::client::{IdentityFiles, TlsClient};
 use crate::etcd::wire::etcdserverpb::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
@@ -92,15 +93,16 @@ impl Etcd {
         }
         let tls = match (is_encrypted, ca) {
             (false, _) => None,
-            (true, None) => return Err(usage("https:// requires --etcd-ca FILE".into())),
+            (true, None) => return Err(usage(format!("https:// requires {}", Advice::SourceCa))),
             (true, Some(ca)) => {
                 let identity = match (certificate, key) {
                     (None, None) => None,
                     (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
                     _ => {
-                        return Err(usage(
-                            "--etcd-cert and --etcd-key must be used together".into(),
-                        ));
+                        return Err(usage(format!(
+                            "{} must be used together",
+                            Advice::SourceCertificate
+                        )));
                     }
                 };
                 let tls = TlsClient::for_etcd_peers(
@@ -113,7 +115,9 @@ impl Etcd {
         let login = match user.as_deref().map(|user| user.split_once(':')) {
             None => None,
             Some(Some((name, password))) => Some((name.to_owned(), password.to_owned())),
-            Some(None) => return Err(usage("--etcd-user must be NAME:PASSWORD".into())),
+            Some(None) => {
+                return Err(usage(format!("{} must be NAME:PASSWORD", Advice::SourceUser)));
+            }
         };
         Ok(Self { members, turn: 0, tls, login, connection: None, timeout, first_key })
     }
@@ -260,13 +264,19 @@ impl From<Status> for ImportError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
             Code::Unavailable => {
-                "; check that etcd is running with a quorum, and that --from-etcd is correct"
+                format!(
+                    "; check that etcd is running with a quorum, and that {} is correct",
+                    Advice::SourceAddress
+                )
             }
             Code::PermissionDenied | Code::InvalidArgument => {
-                "; check --etcd-user, or --etcd-cert and --etcd-key: the keys need read \
-                 permission, and a snapshot needs the role root"
+                format!(
+                    "; check {}, or {}: the keys need read permission, and a snapshot needs the role root",
+                    Advice::SourceUser,
+                    Advice::SourceCertificate
+                )
             }
-            _ => "",
+            _ => String::new(),
         };
         Self::Etcd(format!("{}{next}", status.message()))
     }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::patient::Patient;
 use super::proxy;
 use crate::net::socket::TcpStream;
-use crate::net::{Stream, TlsClient, configure_socket};
+use crate::net::{Stream, TlsClient, TlsError, configure_socket};
 use crate::storage::archive::OBJECT_BYTES_MAX;
 use crate::sync::Mutex;
 
@@ -123,12 +123,7 @@ impl Pool {
             _ if !has_tls => Stream::Plain(socket),
             Some(tls) => {
                 let stream = tls.connect(socket, &address).await;
-                Stream::Tls(Box::new(stream.map_err(|error| {
-                    error
-                        .to_string()
-                        .replace("--tls-ca, for a node 'ca'", "AWS_CA_BUNDLE")
-                        .replace("leave --tls-ca out", "use http://")
-                })?))
+                Stream::Tls(Box::new(stream.map_err(with_s3_advice)?))
             }
             None => return Err("the system has no CA bundle; set AWS_CA_BUNDLE".into()),
         };
@@ -167,5 +162,18 @@ impl fmt::Debug for Connector {
 impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Pool")
+    }
+}
+
+/// The usual advice names the settings for connections to a node.
+fn with_s3_advice(error: TlsError) -> Failure {
+    match error {
+        TlsError::UnknownIssuer => "the server's certificate is not signed by the configured CA; \
+             specify the CA that signed it (AWS_CA_BUNDLE)"
+            .into(),
+        TlsError::NotTls => "the server does not use TLS on this port, or accepts no more \
+             connections; use http:// to connect without TLS"
+            .into(),
+        other => other.to_string().into(),
     }
 }

@@ -1,0 +1,126 @@
+//! Advice that names flags or commands, which differ between `chainfire` and `chainfire etcd`.
+//!
+//! A message includes an [`Advice`], which is displayed in the dialect of the process. Text that is
+//! replicated must not include one, because the members of a cluster may have different dialects.
+
+use std::fmt;
+use std::sync::OnceLock;
+
+static OF_PROCESS: OnceLock<Dialect> = OnceLock::new();
+
+#[cfg(test)]
+thread_local! {
+    /// Unit tests share a process.
+    static OF_THREAD: std::cell::Cell<Option<Dialect>> = const { std::cell::Cell::new(None) };
+}
+
+/// The flags and tools that the reader of a message uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    Chainfire,
+    Etcd,
+}
+
+/// A part of a message that depends on the dialect.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Advice {
+    /// The flag that lists the members to join.
+    ContactsFlag,
+    /// What that flag lists.
+    ContactAddresses,
+    /// The flag that makes a node join.
+    JoinFlag,
+    /// How to start an empty node as a new member.
+    StartJoining,
+    /// What to do if the initial members do not respond.
+    CorrectInitialCluster,
+    /// The command that removes a member, with its node ID if that is known.
+    RemoveMember(Option<u64>),
+    /// The command that adds a user.
+    AddUser,
+    EnableTls,
+    DisableTls,
+    /// Where the CA of the other end is configured.
+    CaFlag,
+    /// Where the certificate for outgoing connections is configured.
+    CertificateFlags,
+    /// The settings with which a running etcd is read: its address, user, CA and client certificate.
+    SourceAddress,
+    SourceUser,
+    SourceCa,
+    SourceCertificate,
+}
+
+impl Dialect {
+    /// Makes this the dialect of the process. Only the first call counts.
+    pub fn adopt(self) {
+        OF_PROCESS.get_or_init(|| self);
+    }
+
+    #[cfg(test)]
+    pub fn adopt_in_this_thread(self) {
+        OF_THREAD.set(Some(self));
+    }
+
+    fn current() -> Self {
+        #[cfg(test)]
+        if let Some(dialect) = OF_THREAD.get() {
+            return dialect;
+        }
+        *OF_PROCESS.get().unwrap_or(&Self::Chainfire)
+    }
+}
+
+impl Advice {
+    /// Returns the words for a reader of `dialect`.
+    fn wording(self, dialect: Dialect) -> String {
+        let (ours, etcds): (&str, &str) = match self {
+            Self::ContactsFlag => ("--join", "--initial-cluster"),
+            Self::ContactAddresses => ("client addresses", "peer URLs"),
+            Self::JoinFlag => {
+                ("--join", "--initial-cluster-state=existing, after 'etcdctl member add'")
+            }
+            Self::StartJoining => (
+                "start it with --join",
+                "run 'etcdctl member add', then start it with --initial-cluster-state=existing",
+            ),
+            Self::CorrectInitialCluster => (
+                "or correct --initial-cluster",
+                "correct --initial-cluster and its token, or join with \
+                 --initial-cluster-state=existing",
+            ),
+            Self::RemoveMember(None) => ("'chainfire member remove'", "'etcdctl member remove'"),
+            // A node ID need not be etcd's member ID.
+            Self::RemoveMember(Some(node)) => {
+                (&format!("'chainfire member remove {node}'"), "'etcdctl member remove'")
+            }
+            Self::AddUser => ("'chainfire user add'", "'etcdctl user add'"),
+            Self::EnableTls => ("see the section [tls]", "use https URLs"),
+            Self::DisableTls => ("leave --tls-ca out", "give that member an http URL"),
+            Self::CaFlag => {
+                ("--tls-ca, for a node 'ca'", "--trusted-ca-file or --peer-trusted-ca-file")
+            }
+            Self::CertificateFlags => {
+                ("--tls-cert FILE and --tls-key FILE", "--peer-cert-file and --peer-key-file")
+            }
+            Self::SourceAddress => ("--from-etcd", "--data-dir or --advertise-client-urls"),
+            Self::SourceUser => ("--etcd-user", "ETCDCTL_USER"),
+            Self::SourceCa => ("--etcd-ca FILE", "ETCDCTL_CACERT"),
+            Self::SourceCertificate => {
+                ("--etcd-cert and --etcd-key", "ETCDCTL_CERT and ETCDCTL_KEY")
+            }
+        };
+        match dialect {
+            Dialect::Chainfire => ours.to_owned(),
+            Dialect::Etcd => etcds.to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.wording(Dialect::current()))
+    }
+}

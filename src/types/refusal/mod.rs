@@ -1,0 +1,82 @@
+//! The refusals that the released errors have no variant for.
+//!
+//! The released errors cannot grow, so each of these travels as a more general one. Code that
+//! refuses names a [`Refusal`], and code that reacts gets it back from the decoder.
+//!
+//! | mapping | place |
+//! |---|---|
+//! | to and from the released errors, which the native protocol and the HTTP API send | `released.rs` |
+//! | to its message and advice | [`Refusal::message`] |
+//! | to etcd's codes | `etcd/failure.rs` |
+//! | to the audit log and metrics | [`RequestError::name`](super::RequestError::name) |
+//!
+//! # Invariants
+//! - No refusal here blames the caller's credentials, even if it travels as `PermissionDenied`.
+//! - A released message never changes, because other releases recognize the refusal by it.
+
+mod released;
+
+pub use released::OUTDATED;
+
+use super::NodeId;
+use crate::advice::Dialect;
+
+/// Why a request was not applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.message(Dialect::Chainfire))]
+#[non_exhaustive]
+pub enum Refusal {
+    /// An administrator has stopped all writes.
+    ReadOnly,
+    /// An import from etcd has begun and not ended.
+    Importing,
+    /// An earlier attempt with this request ID was refused, and the cause was not stored.
+    Repeated,
+    /// The leader's scan for a write no longer fits the state, so it prepares the write again.
+    Outdated,
+    /// The node knows no leader.
+    NoLeader,
+    /// The leader does not reach a majority.
+    NoQuorum,
+    /// The node has had no leader for too long to serve even a serializable read.
+    Stale { seconds: u64 },
+    /// A change of members would give a vote to a member that cannot use it.
+    CannotVote { node: NodeId },
+    /// A change of members would leave too few voters that work.
+    LosesQuorum { alive: u64, voters: u64 },
+}
+
+impl Refusal {
+    /// Returns the cause and the remedy, for a client of `dialect`.
+    pub fn message(self, dialect: Dialect) -> String {
+        // etcd's clients cannot force a change.
+        let if_native = |advice| if dialect == Dialect::Chainfire { advice } else { "" };
+        match self {
+            Self::ReadOnly => super::conditions::READ_ONLY.to_owned(),
+            Self::Importing => super::import::IN_PROGRESS.to_owned(),
+            Self::Repeated => {
+                "the first attempt was refused; send a new request to see why".to_owned()
+            }
+            Self::Outdated => {
+                "the write is waiting for other writes to its ranges, or for large deletes"
+                    .to_owned()
+            }
+            Self::NoLeader => "no leader is known".to_owned(),
+            Self::NoQuorum => "no quorum responded".to_owned(),
+            Self::Stale { seconds } => format!(
+                "this node has had no leader for {seconds} s, so its data may be stale; use another \
+                 node, or allow stale reads with --stale-reads"
+            ),
+            Self::CannotVote { node } => format!(
+                "member {node} is unreachable or untrusted, so it could not vote; start it first{}",
+                if_native(", or give --force")
+            ),
+            Self::LosesQuorum { alive, voters } => format!(
+                "the cluster would lose quorum: {alive} of {voters} voters reachable, {} required; \
+                 start the other voters first{}",
+                voters / 2 + 1,
+                if_native(", or give --force to proceed, which may stop the cluster")
+            ),
+        }
+    }
+}

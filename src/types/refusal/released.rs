@@ -1,0 +1,192 @@
+//! Encodes refusals as the released errors, and decodes them. This is the only code that may decide
+//! from the text of a node's reply.
+
+use super::Refusal;
+use crate::types::{OperationError, RequestError, WatchEnd};
+
+/// [`Refusal::Outdated`] as a response of the state machine. The command changes nothing, and this
+/// response is not recorded. No client receives it.
+pub const OUTDATED: OperationError = OperationError::TooManyKeysVisited { max: 0 };
+
+impl From<Refusal> for RequestError {
+    fn from(refusal: Refusal) -> Self {
+        let reason = refusal.to_string();
+        match refusal {
+            Refusal::ReadOnly | Refusal::Repeated => refusal.in_apply().into(),
+            Refusal::Outdated | Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. } => {
+                Self::Unavailable { reason }
+            }
+            Refusal::Importing | Refusal::CannotVote { .. } | Refusal::LosesQuorum { .. } => {
+                Self::Refused { reason }
+            }
+        }
+    }
+}
+
+impl From<Refusal> for WatchEnd {
+    fn from(refusal: Refusal) -> Self {
+        Self::PermissionDenied { reason: refusal.to_string() }
+    }
+}
+
+impl Refusal {
+    /// Encodes a refusal of the state machine. The result is stored and hashed.
+    pub fn in_apply(self) -> OperationError {
+        match self {
+            Self::Outdated => OUTDATED,
+            _ => OperationError::PermissionDenied { reason: self.to_string() },
+        }
+    }
+
+    /// Decodes a node's error. `None` means that its variant says all that is known.
+    pub fn of(error: &RequestError) -> Option<Self> {
+        match error {
+            RequestError::Operation(error) => Self::of_apply(error),
+            RequestError::Refused { reason } => Self::of_reason(reason),
+            RequestError::Unavailable { reason } => Self::of_unavailable(reason),
+            _ => None,
+        }
+    }
+
+    /// Decodes a response of the state machine.
+    pub fn of_apply(error: &OperationError) -> Option<Self> {
+        match error {
+            OperationError::PermissionDenied { reason } => Self::of_reason(reason),
+            _ => (*error == OUTDATED).then_some(Self::Outdated),
+        }
+    }
+
+    /// Decodes the end of a watch, which may quote a whole [`RequestError`].
+    pub fn of_watch(end: &WatchEnd) -> Option<Self> {
+        let WatchEnd::PermissionDenied { reason } = end else { return None };
+        Self::of_reason(reason.strip_prefix("refused: ").unwrap_or(reason))
+    }
+
+    /// Decodes why a node is unavailable. A node that passes on another's reason adds words to it,
+    /// but every release keeps these two phrases.
+    pub fn of_unavailable(reason: &str) -> Option<Self> {
+        Self::of_reason(reason)
+            .or(reason.contains("no leader").then_some(Self::NoLeader))
+            .or(reason.contains("no quorum").then_some(Self::NoQuorum))
+    }
+
+    /// Returns the refusal with exactly this message. A key or a name that another message quotes
+    /// can therefore never pass for one.
+    pub fn of_reason(reason: &str) -> Option<Self> {
+        let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
+        let [first, second] = [(); 2].map(|()| numbers.next().unwrap_or(0));
+        let candidates = [
+            Self::ReadOnly,
+            Self::Importing,
+            Self::Repeated,
+            Self::Outdated,
+            Self::NoLeader,
+            Self::NoQuorum,
+            Self::Stale { seconds: first },
+            Self::CannotVote { node: first },
+            Self::LosesQuorum { alive: first, voters: second },
+        ];
+        candidates.into_iter().find(|candidate| candidate.to_string() == reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const READ_ONLY: &str =
+        "the cluster is read-only; 'chainfire read-only off' allows writes again";
+    const IMPORTING: &str = "an import from etcd is in progress or was interrupted; run \
+        'chainfire import' again to finish it, or 'chainfire import --abandon'";
+
+    fn denied(reason: &str) -> RequestError {
+        OperationError::PermissionDenied { reason: reason.to_owned() }.into()
+    }
+
+    fn refused(reason: &str) -> RequestError {
+        RequestError::Refused { reason: reason.to_owned() }
+    }
+
+    fn unavailable(reason: &str) -> RequestError {
+        RequestError::Unavailable { reason: reason.to_owned() }
+    }
+
+    #[test]
+    fn each_refusal_travels_as_in_release_0_5() {
+        for (refusal, sent) in [
+            (Refusal::ReadOnly, denied(READ_ONLY)),
+            (Refusal::Importing, refused(IMPORTING)),
+            (
+                Refusal::Repeated,
+                denied("the first attempt was refused; send a new request to see why"),
+            ),
+            (
+                Refusal::Outdated,
+                unavailable(
+                    "the write is waiting for other writes to its ranges, or for large deletes",
+                ),
+            ),
+            (Refusal::NoLeader, unavailable("no leader is known")),
+            (Refusal::NoQuorum, unavailable("no quorum responded")),
+            (
+                Refusal::Stale { seconds: 61 },
+                unavailable(
+                    "this node has had no leader for 61 s, so its data may be stale; use another \
+                     node, or allow stale reads with --stale-reads",
+                ),
+            ),
+            (
+                Refusal::CannotVote { node: 7 },
+                refused(
+                    "member 7 is unreachable or untrusted, so it could not vote; start it first, \
+                     or give --force",
+                ),
+            ),
+            (
+                Refusal::LosesQuorum { alive: 2, voters: 4 },
+                refused(
+                    "the cluster would lose quorum: 2 of 4 voters reachable, 3 required; start the \
+                     other voters first, or give --force to proceed, which may stop the cluster",
+                ),
+            ),
+        ] {
+            assert_eq!(RequestError::from(refusal), sent);
+            assert_eq!(Refusal::of(&sent), Some(refusal));
+            assert_ne!(sent.name(), "denied", "{sent}");
+        }
+    }
+
+    #[test]
+    fn the_responses_of_the_state_machine_keep_their_bytes() {
+        for (refusal, stored) in [
+            (Refusal::Importing, denied(IMPORTING)),
+            (Refusal::Outdated, OperationError::TooManyKeysVisited { max: 0 }.into()),
+        ] {
+            assert_eq!(RequestError::from(refusal.in_apply()), stored);
+            assert_eq!((Refusal::of(&stored), stored.name()), (Some(refusal), "refused"));
+        }
+    }
+
+    #[test]
+    fn a_refusal_that_was_passed_on_is_recognized() {
+        let forwarded = unavailable("unavailable: no quorum responded");
+        assert_eq!(Refusal::of(&forwarded), Some(Refusal::NoQuorum));
+        let quoted = WatchEnd::PermissionDenied { reason: refused(IMPORTING).to_string() };
+        for end in [quoted, Refusal::Importing.into()] {
+            assert_eq!(Refusal::of_watch(&end), Some(Refusal::Importing));
+        }
+    }
+
+    #[test]
+    fn a_quoted_name_does_not_pass_for_a_refusal() {
+        for error in [
+            denied(&format!("the permission of user {READ_ONLY} was revoked")),
+            denied("user no leader has no longer an active key"),
+            RequestError::PermissionDenied { reason: READ_ONLY.to_owned() },
+        ] {
+            assert_eq!((Refusal::of(&error), error.name()), (None, "denied"));
+        }
+        assert_eq!(Refusal::of(&refused("there is no member no quorum")), None);
+        assert_eq!(Refusal::of_apply(&OperationError::TooManyKeysVisited { max: 1 }), None);
+    }
+}
