@@ -3,26 +3,29 @@
 
 use std::time::Duration;
 
+/// What a text was expected to be.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InputError {
+    #[error("expected a number and a unit, such as 500ms, 2.5s, 1m30s or 7d")]
+    Duration,
+    #[error("expected a size, such as 4096, 512KiB or 8GiB")]
+    #[cfg(feature = "server")]
+    Size,
+}
+
 /// Parses `500ms`, `2.5s`, `1m30s` or `7d`, in either letter case.
-///
-/// # Errors
-/// Returns a message that describes the expected format.
-pub fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, InputError> {
     // Lower case only: humantime reads `M` as months.
-    humantime::parse_duration(&text.trim().to_lowercase())
-        .map_err(|_| "expected a number and a unit, such as 500ms, 2.5s, 1m30s or 7d".to_owned())
+    humantime::parse_duration(&text.trim().to_lowercase()).map_err(|_| InputError::Duration)
 }
 
 /// Parses a number of bytes: `4096`, `8GiB` (powers of 1,024) or `1.5 MB` (powers of 1,000).
-///
-/// # Errors
-/// Returns a message that describes the expected format.
 #[cfg(feature = "server")]
-pub fn size(text: &str) -> Result<u64, String> {
+pub fn size(text: &str) -> Result<u64, InputError> {
     match text.trim().parse() {
         // The parser saturates.
         Ok(bytesize::ByteSize(bytes)) if bytes < u64::MAX => Ok(bytes),
-        _ => Err("expected a size, such as 4096, 512KiB or 8GiB".to_owned()),
+        _ => Err(InputError::Size),
     }
 }
 

@@ -22,32 +22,37 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 pub trait Attempt {
     /// What a successful attempt yields.
     type Value;
+    /// What a failed attempt yields.
+    type Error: Debug;
 
-    /// Returns the value, or the text to append to the message of a timeout.
-    fn into_result(self) -> Result<Self::Value, String>;
+    /// Returns the value, or the error to show after a timeout if there is one.
+    fn into_result(self) -> Result<Self::Value, Option<Self::Error>>;
 }
 
 impl Attempt for bool {
     type Value = ();
+    type Error = ();
 
-    fn into_result(self) -> Result<(), String> {
+    fn into_result(self) -> Result<(), Option<Self::Error>> {
         self.then_some(()).into_result()
     }
 }
 
 impl<T> Attempt for Option<T> {
     type Value = T;
+    type Error = ();
 
-    fn into_result(self) -> Result<T, String> {
-        self.ok_or_else(String::new)
+    fn into_result(self) -> Result<T, Option<Self::Error>> {
+        self.ok_or(None)
     }
 }
 
 impl<T, E: Debug> Attempt for Result<T, E> {
     type Value = T;
+    type Error = E;
 
-    fn into_result(self) -> Result<T, String> {
-        self.map_err(|error| format!("; the last error was {error:?}"))
+    fn into_result(self) -> Result<T, Option<Self::Error>> {
+        self.map_err(Some)
     }
 }
 
@@ -68,7 +73,7 @@ pub async fn eventually<A: Attempt>(what: &str, mut attempt: impl AsyncFnMut() -
         for pause in pauses() {
             match attempt().await.into_result() {
                 Ok(value) => return Some(value),
-                Err(text) => failure = text,
+                Err(error) => failure = describe(error),
             }
             sleep(pause).await;
         }
@@ -85,11 +90,15 @@ pub fn wait_for<A: Attempt>(what: &str, mut attempt: impl FnMut() -> A) -> A::Va
     for pause in pauses().take_while(|_| started.elapsed() < WAIT_MAX) {
         match attempt().into_result() {
             Ok(value) => return value,
-            Err(text) => failure = text,
+            Err(error) => failure = describe(error),
         }
         thread::park_timeout(pause);
     }
     panic!("timed out waiting: {what}{failure}");
+}
+
+fn describe(error: Option<impl Debug>) -> String {
+    error.map(|error| format!("; the last error was {error:?}")).unwrap_or_default()
 }
 
 /// The pauses between attempts. They start short, because most conditions hold within milliseconds.

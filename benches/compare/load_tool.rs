@@ -49,7 +49,8 @@ impl Task {
             if let Some(Other::Ready { seconds }) = self.other {
                 return wait_until_ready(Duration::from_secs(seconds)).await;
             }
-            let mut plan = Plan::from_arguments(self.bench.expect("clap requires a workload"))?;
+            let mut plan = Plan::from_arguments(self.bench.expect("clap requires a workload"))
+                .map_err(|error| error.to_string())?;
             if !workloads.contains(&plan.workload) {
                 return Err(format!("supported workloads: {workloads:?}").to_lowercase());
             }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use tokio::sync::watch;
 
 use crate::advice::Advice;
+use crate::storage::StorageError;
 
 /// The reason why a node stopped. Each has its own exit code, so that service managers and
 /// operators can distinguish them.
@@ -15,7 +16,7 @@ pub enum ExitReason {
     Requested,
     /// The disk failed or returned wrong data. Acknowledged writes are safe in the logs of a
     /// quorum, but this node must not continue with the state in its memory.
-    #[error("storage failed: {0}{advice}", advice = storage_advice(.0))]
+    #[error("storage failed: {0}")]
     StorageFailed(String),
     /// Consensus stopped unexpectedly.
     #[error("consensus failed: {0}; restart the node, and report this if it recurs")]
@@ -52,16 +53,22 @@ pub enum ExitReason {
     OtherClusterKey,
 }
 
-/// Returns advice for a storage error, unless its text already has advice after a semicolon.
-fn storage_advice(reason: &str) -> &'static str {
-    if reason.contains("; ") {
-        ""
-    } else {
-        "; free space or replace the disk, then restart the node"
+/// Returns advice for the storage errors that have none of their own.
+fn storage_advice(error: &StorageError) -> &'static str {
+    match error {
+        StorageError::Failed(first) => storage_advice(first),
+        StorageError::Io { .. } | StorageError::Database { .. } | StorageError::Snapshot { .. } => {
+            "; free space or replace the disk, then restart the node"
+        }
+        _ => "",
     }
 }
 
 impl ExitReason {
+    pub(crate) fn of_storage(error: &StorageError) -> Self {
+        Self::StorageFailed(format!("{error}{}", storage_advice(error)))
+    }
+
     /// Returns the process's exit code: 0 (requested), 10 (storage), 11 (consensus), 12 (an actor),
     /// 13 (removed), 14 (not recognized), 15 (join failed), 16 (another cluster's key) or 18
     /// (untrusted state).
@@ -121,14 +128,15 @@ impl Exit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::StorageError;
 
     #[test]
     fn a_storage_failure_gives_its_advice_once() {
         let source = std::io::ErrorKind::StorageFull.into();
         let full = StorageError::DiskFull { path: "/data".into(), source };
-        for reason in [full.to_string(), "input/output error".to_owned()] {
-            let text = ExitReason::StorageFailed(reason).to_string();
+        let broken =
+            StorageError::io("sync", "/a; b".as_ref(), std::io::Error::from_raw_os_error(5));
+        for error in [full, broken] {
+            let text = ExitReason::of_storage(&error).to_string();
             assert_eq!(text.matches("free space").count(), 1, "{text}");
         }
     }

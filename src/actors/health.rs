@@ -9,7 +9,7 @@ use super::certificates::TlsListener;
 use crate::clock::{monotonic, wall};
 use crate::runtime::{TaskKind, TaskTree};
 use crate::sync::Mutex;
-use crate::types::archive::{ArchiveStatus, Point};
+use crate::types::archive::{ArchiveStatus, NotArchived, Point};
 use crate::types::member_health::{ForeignBackups, KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};
 
@@ -86,12 +86,12 @@ impl Health {
 
     /// Asks for a snapshot in the archive, once for each ticket. Returns its point when it is there.
     #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
-    pub fn archive_snapshot(&self, ticket: u64) -> Result<Option<Point>, String> {
+    pub fn archive_snapshot(&self, ticket: u64) -> Result<Option<Point>, NotArchived> {
         #[cfg(feature = "archive")]
         if self.archive().is_some() {
             return self.archive.request_snapshot(ticket);
         }
-        Err("the leader has no archive; set backup.archive on every member".to_owned())
+        Err(NotArchived::NoArchive)
     }
 
     pub(super) fn started(&self, actor: &'static str) {

@@ -279,11 +279,10 @@ impl ClusterKey {
 
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         // The parser's message would quote the line, and so reveal a key.
-        let file: File = toml::from_str(text).map_err(|error| {
+        let file: File = toml::from_str(text).map_err(|_| {
             private_file::parse_failure(
                 text,
-                "master_key",
-                &error,
+                &["master_key", "peer_secret", "cluster_name", "cluster_id", "next", "previous"],
                 "not a cluster key file: it needs cluster_name, cluster_id, peer_secret and \
                  master_key; make one with `chainfire keygen`",
             )

@@ -117,9 +117,10 @@ impl Credentials {
         let text = private_file::read(path)?;
         // The parser's message would quote the line, and so reveal the secret.
         let malformed = |reason| KeyFileError::Malformed { path: path.to_owned(), reason };
-        let file: File = toml::from_str(&text).map_err(|error| {
+        let file: File = toml::from_str(&text).map_err(|_| {
+            let fields = ["access_key_id", "secret_access_key", "cluster_name"];
             let other = "not a credentials file: it needs access_key_id and secret_access_key, each with a value in quotes";
-            malformed(private_file::parse_failure(&text, "access_key_id", &error, other))
+            malformed(private_file::parse_failure(&text, &fields, other))
         })?;
         if file.access_key_id.is_empty() || file.secret_access_key.is_empty() {
             return Err(malformed("access_key_id or secret_access_key is empty"));

@@ -14,6 +14,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use toml::de::DeTable;
 use zeroize::Zeroizing;
 
 use crate::bounded::{Bounded, is_too_long};
@@ -136,18 +137,21 @@ fn too_long(path: &Path) -> KeyFileError {
 }
 
 /// Returns why `text` did not parse, without quoting it. Key files have no version number, so a
-/// file with `own_field` and an unknown field is assumed to have a newer format.
-pub(super) fn parse_failure(
-    text: &str,
-    own_field: &str,
-    error: &toml::de::Error,
-    otherwise: &'static str,
-) -> &'static str {
-    if text.contains(own_field) && error.message().starts_with("unknown field") {
+/// file with the first of `fields` and an unknown field is assumed to have a newer format.
+pub(super) fn parse_failure(text: &str, fields: &[&str], otherwise: &'static str) -> &'static str {
+    let is_own = fields.first().is_some_and(|field| text.contains(field));
+    if is_own && DeTable::parse(text).is_ok_and(|table| has_unknown(table.get_ref(), fields)) {
         return "it has an unknown field; if a newer release wrote it, keep the file and run the \
                 newer release";
     }
     otherwise
+}
+
+fn has_unknown(table: &DeTable<'_>, fields: &[&str]) -> bool {
+    table.iter().any(|(name, value)| {
+        !fields.contains(&&**name.get_ref())
+            || value.get_ref().as_table().is_some_and(|inner| has_unknown(inner, fields))
+    })
 }
 
 /// Creates a file that only its owner can read, and syncs it to disk.

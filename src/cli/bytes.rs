@@ -1,6 +1,7 @@
 //! Conversion between command-line arguments and the bytes of keys and values.
 
 use std::ffi::OsString;
+use std::string::FromUtf8Error;
 
 use bytes::Bytes;
 
@@ -10,9 +11,9 @@ pub(super) fn from_argument(argument: OsString) -> Bytes {
 }
 
 /// Converts bytes to an argument. Except on Unix, this fails if they are not UTF-8.
-pub(super) fn to_argument(bytes: Vec<u8>) -> Result<OsString, String> {
+pub(super) fn to_argument(bytes: Vec<u8>) -> Result<OsString, FromUtf8Error> {
     #[cfg(unix)]
     return Ok(std::os::unix::ffi::OsStringExt::from_vec(bytes));
     #[cfg(not(unix))]
-    return String::from_utf8(bytes).map(OsString::from).map_err(|error| error.to_string());
+    return String::from_utf8(bytes).map(OsString::from);
 }

@@ -10,7 +10,7 @@ pub fn txn_line(text: &str) {
     for refused in
         [syntax::compare(text).err(), syntax::request_parser()(text).err()].into_iter().flatten()
     {
-        assert!(!refused.trim_end().contains('\n'), "{refused:?}");
+        assert!(!refused.to_string().trim_end().contains('\n'), "{refused:?}");
     }
 }
 
@@ -22,14 +22,14 @@ pub fn etcd_configuration(text: &str) {
 /// Parses a JSON document of `import`.
 pub fn import_document(bytes: &[u8]) {
     let Some(document) = Document::of(bytes) else { return };
-    if let Err((_, reason)) = document.read(bytes, &mut |_, _| true) {
-        assert!(!reason.contains('\n'), "{reason:?}");
+    if let Err(error) = document.read(bytes, &mut |_, _| true) {
+        assert!(!error.to_string().contains('\n'), "{error:?}");
     }
 }
 
 /// Parses a line of `import`.
 pub fn import_line(bytes: &[u8]) {
     if let Some(refused) = line::parse(bytes).err() {
-        assert!(!refused.contains('\n'), "{refused:?}");
+        assert!(!refused.to_string().contains('\n'), "{refused:?}");
     }
 }

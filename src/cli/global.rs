@@ -153,12 +153,23 @@ impl GlobalOptions {
     }
 }
 
+/// Why a flag's duration is invalid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum DurationError {
+    #[error(transparent)]
+    Malformed(#[from] input::InputError),
+    #[error("expected a positive duration, such as 500ms, 10s or 2m")]
+    Zero,
+    #[error("the duration is too long")]
+    TooLong,
+}
+
 /// Parses a duration or a plain number of seconds. The minimum is one millisecond.
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, DurationError> {
     let duration = text.parse().map(Duration::from_secs).or_else(|_| input::duration(text))?;
     match u64::try_from(duration.as_millis()) {
-        Ok(0) => Err("expected a positive duration, such as 500ms, 10s or 2m".to_owned()),
+        Ok(0) => Err(DurationError::Zero),
         Ok(_) => Ok(duration),
-        Err(_) => Err("the duration is too long".to_owned()),
+        Err(_) => Err(DurationError::TooLong),
     }
 }

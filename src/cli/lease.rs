@@ -55,12 +55,16 @@ pub(super) enum LeaseCommand {
     },
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a hexadecimal lease ID, as printed by 'lease grant'")]
+pub(super) struct InvalidLeaseId;
+
 /// Parses a hexadecimal lease ID.
-pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
+pub(super) fn lease_id(text: &str) -> Result<LeaseId, InvalidLeaseId> {
     // A negative ID, which etcd's clients may choose, is printed as its two's complement.
     match u64::from_str_radix(text, 16) {
         Ok(lease @ 1..) => Ok(lease.cast_signed()),
-        _ => Err("expected a hexadecimal lease ID, as printed by 'lease grant'".to_owned()),
+        _ => Err(InvalidLeaseId),
     }
 }
 

@@ -7,11 +7,15 @@ use crate::types::etcd_records::{address_of, normalized};
 /// etcd's default `--initial-cluster-token`, which is treated as no token.
 pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
 
-/// Returns the address at which a URL is reached, or why the URL is invalid.
-pub(super) fn address(url: &str) -> Result<String, String> {
-    address_of(&normalized(url)).ok_or_else(|| {
-        format!("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs")
-    })
+#[derive(Debug, thiserror::Error)]
+#[error("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs")]
+pub(super) struct InvalidUrl {
+    url: String,
+}
+
+/// Returns the address at which a URL is reached.
+pub(super) fn address(url: &str) -> Result<String, InvalidUrl> {
+    address_of(&normalized(url)).ok_or_else(|| InvalidUrl { url: url.to_owned() })
 }
 
 /// Whether `listed` is one of the `advertised` addresses, as written or after resolving both.

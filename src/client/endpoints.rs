@@ -15,7 +15,7 @@ impl Client {
     /// wait for them.
     pub async fn connect_all(&self) -> Result<(), Error> {
         let connected = self.inner.pool.connect_all(self.inner.pool.preferred()).await;
-        connected.map_err(|reason| Failure::Unavailable { reason }.into())
+        connected.map_err(|error| Failure::Unavailable { reason: error.to_string() }.into())
     }
 
     /// Connects to the first endpoint that can be reached within the client's timeout.
@@ -24,14 +24,13 @@ impl Client {
         let mut reasons = Vec::new();
         let deadline = Instant::now() + self.inner.timeout;
         for endpoint in 0..pool.len() {
-            let connected = timeout_at(deadline, pool.connection(endpoint)).await;
-            let out_of_time = |_| Err(format!("{}: timed out", pool.address(endpoint)));
-            match connected.unwrap_or_else(out_of_time) {
-                Ok(_) => {
+            match timeout_at(deadline, pool.connection(endpoint)).await {
+                Ok(Ok(_)) => {
                     pool.prefer(endpoint);
                     return Ok(());
                 }
-                Err(reason) => reasons.push(reason),
+                Ok(Err(error)) => reasons.push(error.to_string()),
+                Err(_) => reasons.push(format!("{}: timed out", pool.address(endpoint))),
             }
         }
         Err(Failure::Unavailable { reason: reasons.join("; ") }.into())

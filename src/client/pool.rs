@@ -76,25 +76,38 @@ struct Opening {
     ended: Option<watch::Receiver<()>>,
     failures: u32,
     not_before: Option<Instant>,
-    last_error: String,
+    /// `None` after a success.
+    last_error: Option<NotOpened>,
 }
 
 /// Why there is no connection to an endpoint.
-#[derive(Debug)]
-pub(super) struct NotOpened {
-    pub(super) reason: String,
-    /// The node's reason, if it refused the handshake.
-    pub(super) refusal: Option<Refusal>,
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum NotOpened {
+    #[error(transparent)]
+    Connect(Arc<ConnectError>),
+    #[error(
+        "{address} belongs to cluster {found}, the other endpoints to {expected}; specify \
+         endpoints of a single cluster"
+    )]
+    OtherCluster { address: String, found: ClusterId, expected: ClusterId },
+    #[error("{address}: the connection was closed")]
+    Closed { address: String },
+}
+
+impl NotOpened {
+    /// Returns the node's reason, if it refused the handshake.
+    pub(super) fn refusal(&self) -> Option<Refusal> {
+        let Self::Connect(error) = self else { return None };
+        match &**error {
+            ConnectError::Handshake { source: HandshakeError::Refused(it), .. } => Some(it.clone()),
+            _ => None,
+        }
+    }
 }
 
 impl From<ConnectError> for NotOpened {
     fn from(error: ConnectError) -> Self {
-        let reason = error.to_string();
-        let refusal = match error {
-            ConnectError::Handshake { source: HandshakeError::Refused(it), .. } => Some(it),
-            _ => None,
-        };
-        Self { reason, refusal }
+        Self::Connect(Arc::new(error))
     }
 }
 
@@ -186,7 +199,7 @@ impl Pool {
     pub(super) async fn connection(
         self: &Arc<Self>,
         endpoint: usize,
-    ) -> Result<Arc<Connection>, String> {
+    ) -> Result<Arc<Connection>, NotOpened> {
         let Endpoint { slots, next_slot, .. } = &self.endpoints[endpoint];
         let slot = match slots.len() {
             1 => 0,
@@ -206,7 +219,7 @@ impl Pool {
     }
 
     /// Opens every connection to the endpoint.
-    pub(super) async fn connect_all(self: &Arc<Self>, endpoint: usize) -> Result<(), String> {
+    pub(super) async fn connect_all(self: &Arc<Self>, endpoint: usize) -> Result<(), NotOpened> {
         for slot in 0..self.endpoints[endpoint].slots.len() {
             self.connection_in(endpoint, slot).await?;
         }
@@ -219,7 +232,7 @@ impl Pool {
         self: &Arc<Self>,
         endpoint: usize,
         slot: usize,
-    ) -> Result<Arc<Connection>, String> {
+    ) -> Result<Arc<Connection>, NotOpened> {
         let waited_for = &self.endpoints[endpoint].slots[slot];
         let mut ended = {
             let mut opening = waited_for.opening();
@@ -232,7 +245,7 @@ impl Pool {
                     .not_before
                     .is_some_and(|not_before| Instant::now() < not_before) =>
                 {
-                    return Err(opening.last_error.clone());
+                    return Err(opening.error(self.address(endpoint)));
                 }
                 None => {
                     let (ends, ended) = watch::channel(());
@@ -248,7 +261,9 @@ impl Pool {
         };
         // The channel carries no values. It closes when the task has finished.
         let _ = ended.changed().await;
-        waited_for.open_connection().ok_or_else(|| waited_for.opening().last_error.clone())
+        waited_for
+            .open_connection()
+            .ok_or_else(|| waited_for.opening().error(self.address(endpoint)))
     }
 
     /// Opens the connection of one slot, and records the outcome.
@@ -261,9 +276,9 @@ impl Pool {
                 let mut current = slot.connection.write().unwrap_or_else(PoisonError::into_inner);
                 *current = Some(Arc::new(connection));
                 drop(current);
-                slot.opening().succeeded(&endpoint.address);
+                slot.opening().succeeded();
             }
-            Err(error) => slot.opening().failed(error.reason),
+            Err(error) => slot.opening().failed(error),
         }
     }
 
@@ -279,12 +294,8 @@ impl Pool {
         let found = connection.cluster_id();
         let expected = *self.cluster_id.get_or_init(|| found);
         if found != expected {
-            let reason = format!(
-                "{} belongs to cluster {found}, the other endpoints to {expected}; specify \
-                 endpoints of a single cluster",
-                endpoint.address
-            );
-            return Err(NotOpened { reason, refusal: None });
+            let address = endpoint.address.clone();
+            return Err(NotOpened::OtherCluster { address, found, expected });
         }
         self.note_time(connection.time_ms());
         Ok(connection)
@@ -310,18 +321,22 @@ impl Slot {
 }
 
 impl Opening {
-    fn succeeded(&mut self, address: &str) {
+    fn succeeded(&mut self) {
         self.failures = 0;
         self.not_before = None;
-        // A waiter reads this if the connection closes again before the waiter gets it.
-        self.last_error = format!("{address}: the connection was closed");
+        self.last_error = None;
     }
 
-    fn failed(&mut self, reason: String) {
+    /// Returns why there is no connection. One may have closed again before its waiter got it.
+    fn error(&self, address: &str) -> NotOpened {
+        self.last_error.clone().unwrap_or_else(|| NotOpened::Closed { address: address.to_owned() })
+    }
+
+    fn failed(&mut self, error: NotOpened) {
         let wait = backoff(RECONNECT_MIN, RECONNECT_MAX, self.failures, entropy::draw());
         self.failures = self.failures.saturating_add(1);
         self.not_before = Some(Instant::now() + wait);
-        self.last_error = reason;
+        self.last_error = Some(error);
     }
 }
 
@@ -368,7 +383,7 @@ mod tests {
         let first = pool.connection(0).await.expect_err("nobody listens");
         let failures = pool.endpoints[0].slots[0].opening().failures;
         let second = pool.connection(0).await.expect_err("still nobody");
-        assert_eq!((first, failures), (second, 1));
+        assert_eq!((first.to_string(), failures), (second.to_string(), 1));
         assert_eq!(pool.endpoints[0].slots[0].opening().failures, 1);
     }
 }

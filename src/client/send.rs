@@ -215,7 +215,7 @@ impl Inner {
         let connection: Arc<Connection> =
             match timeout_at(now + attempt_timeout, self.pool.connection(endpoint)).await {
                 Ok(Ok(connection)) => connection,
-                Ok(Err(reason)) => return Err(AttemptError::NotSent { reason }),
+                Ok(Err(error)) => return Err(AttemptError::NotSent { reason: error.to_string() }),
                 Err(_) => {
                     let reason = format!("{address}: no connection within {attempt_timeout:?}");
                     return Err(AttemptError::NotSent { reason });

@@ -288,7 +288,7 @@ impl NodeConfig {
     pub fn from_toml(text: &str) -> Result<Self, (usize, String)> {
         let line_at = |text: &str, offset| Some(text.get(..offset)?.matches('\n').count() + 1);
         let text = &notation::normalize(text)
-            .map_err(|(offset, reason)| (line_at(text, offset).unwrap_or(0), reason))?;
+            .map_err(|error| (line_at(text, error.offset).unwrap_or(0), error.to_string()))?;
         let located = |error: toml::de::Error| {
             let line = error.span().and_then(|span| line_at(text, span.start)).unwrap_or(0);
             (line, error.message().replace('\n', " "))

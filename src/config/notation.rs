@@ -5,11 +5,29 @@ use std::ops::Range;
 
 use toml::de::{DeTable, DeValue};
 
-use crate::input;
+use crate::input::{self, InputError};
 
-/// Returns the text with plain values, and with unchanged line numbers. An error includes its byte
-/// offset in the text.
-pub(super) fn normalize(text: &str) -> Result<String, (usize, String)> {
+/// A setting whose value cannot be rewritten.
+#[derive(Debug, thiserror::Error)]
+#[error("{name}: {source}")]
+pub(super) struct InvalidSetting {
+    /// The byte offset of the value in the text.
+    pub(super) offset: usize,
+    name: String,
+    source: QuantityError,
+}
+
+/// Why a duration or a size is invalid.
+#[derive(Debug, thiserror::Error)]
+enum QuantityError {
+    #[error(transparent)]
+    Malformed(#[from] InputError),
+    #[error("expected whole {unit}")]
+    Fractional { unit: &'static str },
+}
+
+/// Returns the text with plain values, and with unchanged line numbers.
+pub(super) fn normalize(text: &str) -> Result<String, InvalidSetting> {
     // Leave a syntax error for the parser of the settings to report.
     let Ok(table) = DeTable::parse(text) else { return Ok(text.to_owned()) };
     let mut edits = Vec::new();
@@ -28,7 +46,7 @@ fn collect(
     name: &str,
     value: &toml::Spanned<DeValue<'_>>,
     edits: &mut Vec<(Range<usize>, String)>,
-) -> Result<(), (usize, String)> {
+) -> Result<(), InvalidSetting> {
     match value.get_ref() {
         DeValue::Table(table) => {
             table.iter().try_for_each(|(name, value)| collect(name.get_ref(), value, edits))
@@ -36,8 +54,11 @@ fn collect(
         DeValue::Array(items) => items.iter().try_for_each(|item| collect(name, item, edits)),
         DeValue::String(text) => {
             let plain = plain(name, text).transpose();
-            let plain =
-                plain.map_err(|reason| (value.span().start, format!("{name}: {reason}")))?;
+            let plain = plain.map_err(|source| InvalidSetting {
+                offset: value.span().start,
+                name: name.to_owned(),
+                source,
+            })?;
             edits.extend(plain.map(|plain| (value.span(), plain)));
             Ok(())
         }
@@ -46,11 +67,11 @@ fn collect(
 }
 
 /// Returns the TOML value that replaces a string, or `None` if the string needs no conversion.
-fn plain(name: &str, text: &str) -> Option<Result<String, String>> {
-    let whole = |unit_ns: u128, unit: &str| {
+fn plain(name: &str, text: &str) -> Option<Result<String, QuantityError>> {
+    let whole = |unit_ns: u128, unit: &'static str| {
         let nanos = input::duration(text)?.as_nanos();
         let count = nanos.is_multiple_of(unit_ns).then(|| (nanos / unit_ns).to_string());
-        count.ok_or_else(|| format!("expected whole {unit}"))
+        count.ok_or(QuantityError::Fractional { unit })
     };
     let is_address = ["listen_", "advertise_", "join", "bootstrap_from", "otlp_endpoint"];
     if name.ends_with("_ms") {
@@ -58,7 +79,7 @@ fn plain(name: &str, text: &str) -> Option<Result<String, String>> {
     } else if name.ends_with("_s") || name.ends_with("_seconds") {
         Some(whole(1_000_000_000, "seconds"))
     } else if name.contains("bytes") {
-        Some(input::size(text).map(|bytes| bytes.to_string()))
+        Some(input::size(text).map(|bytes| bytes.to_string()).map_err(QuantityError::from))
     } else if is_address.iter().any(|start| name.starts_with(start)) {
         Some(Ok(toml::Value::from(input::address(text)).to_string()))
     } else {

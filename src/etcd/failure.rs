@@ -85,7 +85,7 @@ impl Failure {
         Self::new(Code::Unauthenticated, "etcdserver: invalid auth token");
     pub(super) const WRONG_PASSWORD: Self =
         invalid("etcdserver: authentication failed, invalid user ID or password");
-    pub(super) const NOT_ENABLED: Self =
+    pub(crate) const NOT_ENABLED: Self =
         Self::new(Code::FailedPrecondition, "etcdserver: authentication is not enabled");
     pub(super) const PERMISSION_DENIED: Self =
         Self::new(Code::PermissionDenied, "etcdserver: permission denied");
@@ -150,6 +150,11 @@ impl Failure {
             RequestError::Unavailable { reason } => Self::resumable(&reason),
             other => other.into(),
         }
+    }
+
+    /// Returns whether an etcd has sent this error. Its protocol identifies an error by the text.
+    pub(crate) fn is(&self, status: &Status) -> bool {
+        status.message() == self.text
     }
 
     /// Returns gRPC's code.

@@ -24,7 +24,7 @@ mod coalescing;
 mod context;
 mod convert;
 pub mod database;
-mod failure;
+pub(crate) mod failure;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod gateway;

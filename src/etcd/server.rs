@@ -198,7 +198,9 @@ impl Protocol for EtcdProtocol {
         };
         self.metrics.connection_refused("etcd", reason);
         // Do not log health probes that only open the port.
-        if reason != "broken" && self.api.may_log_refusal() {
+        let is_probe =
+            matches!(error, SetupError::Socket(_) | SetupError::Tls(TlsError::Socket(_)));
+        if !is_probe && self.api.may_log_refusal() {
             let advice = match error {
                 SetupError::Tls(TlsError::CertificateMissing | TlsError::Failed { .. }) => REISSUE,
                 _ => "",

@@ -60,7 +60,7 @@ async fn storage_failure(
         tracing::error!(%error, "the log is corrupt; restarting the node to rebuild it");
         return Some(ExitReason::Distrusted(error.to_string()));
     }
-    Some(ExitReason::StorageFailed(error.to_string()))
+    Some(ExitReason::of_storage(&error))
 }
 
 /// Waits until the state must be replaced, and marks it on disk so that the next start heals it.
@@ -75,6 +75,6 @@ async fn distrust(trust: &Trust, data_dir: PathBuf) -> ExitReason {
     let distrusted = ExitReason::Distrusted(reason.to_string());
     match blocking(move || DistrustMark::write(&data_dir, &reason)).await {
         Ok(()) => distrusted,
-        Err(error) => ExitReason::StorageFailed(error.to_string()),
+        Err(error) => ExitReason::of_storage(&error),
     }
 }

@@ -334,7 +334,7 @@ pub(super) async fn watch(
     let options = ConnectOptions { cluster_id: Some(raft.node().cluster_id), ..join_options };
     match outcome(|| raft.has_joined(), failure(&joining, &options, &raft)).await {
         Ok(()) => complete(data_dir).await,
-        Err(reason) => exit.report(ExitReason::JoinFailed(reason)),
+        Err(reason) => exit.report(reason),
     }
 }
 
@@ -343,11 +343,11 @@ pub(super) async fn watch(
 async fn outcome(
     has_joined: impl Fn() -> bool,
     failure: impl Future<Output = String>,
-) -> Result<(), String> {
+) -> Result<(), ExitReason> {
     let mut failure = pin!(failure);
     while !has_joined() {
         if let Ok(reason) = timeout(JOINED_POLL_INTERVAL, &mut failure).await {
-            return if has_joined() { Ok(()) } else { Err(reason) };
+            return if has_joined() { Ok(()) } else { Err(ExitReason::JoinFailed(reason)) };
         }
     }
     Ok(())
@@ -420,7 +420,7 @@ mod tests {
 
     /// Returns the outcome for a node that is a member during `member_ms`, if a query fails after
     /// 5,010 ms.
-    async fn outcome_of_member(member_ms: Range<u128>) -> Result<(), String> {
+    async fn outcome_of_member(member_ms: Range<u128>) -> Result<(), ExitReason> {
         let start = Instant::now();
         let slow_query = async {
             sleep(Duration::from_millis(5_010)).await;
@@ -433,6 +433,9 @@ mod tests {
     async fn a_removal_during_a_slow_query_fails_only_an_unfinished_join() {
         assert_eq!(outcome_of_member(1_000..2_000).await, Ok(()));
         assert_eq!(outcome_of_member(5_005..9_000).await, Ok(()));
-        assert_eq!(outcome_of_member(6_000..9_000).await, Err("removed".to_owned()));
+        assert_eq!(
+            outcome_of_member(6_000..9_000).await,
+            Err(ExitReason::JoinFailed("removed".to_owned()))
+        );
     }
 }

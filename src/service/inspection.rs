@@ -9,7 +9,7 @@ use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::runtime::blocking;
 use crate::types::ActorHealth;
-use crate::types::archive::Point;
+use crate::types::archive::{NotArchived, Point};
 use crate::types::conditions::Conditions;
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{NodeId, RateSample, RequestError};
@@ -83,9 +83,9 @@ impl Session {
         self.check_permission(Action::Snapshot)?;
         let outcome = match self.backend.raft.is_leader() {
             true => self.backend.health.archive_snapshot(ticket),
-            false => Err("the leader has changed; run the command again".to_owned()),
+            false => Err(NotArchived::LeaderChanged),
         };
-        let outcome = outcome.map_err(|reason| RequestError::Refused { reason });
+        let outcome = outcome.map_err(|error| RequestError::Refused { reason: error.to_string() });
         // The caller polls, so only the last call is audited.
         if !matches!(outcome, Ok(None)) {
             self.permit(None, Action::Snapshot)?.settle(&outcome, |_| 0);

@@ -16,7 +16,7 @@ pub(crate) const ENVELOPE_BYTES: usize = 5;
 
 /// Why an envelope cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum EnvelopeError {
+pub enum EnvelopeError {
     /// The record is shorter than the header.
     #[error("it is truncated to {length} bytes")]
     Truncated {

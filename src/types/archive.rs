@@ -1,5 +1,8 @@
 //! Points in a store's history, and which of them its archive can restore.
 
+use std::error::Error;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 /// A point in the history: at Unix time `time_ms`, the store had applied the entry `index` and was
@@ -40,4 +43,19 @@ impl std::fmt::Display for Point {
             + std::time::Duration::from_millis(self.time_ms.min(END_OF_9999_MS));
         write!(f, "revision {} at {}", self.revision, humantime::format_rfc3339_millis(time))
     }
+}
+
+/// Why a requested snapshot is not in the archive.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotArchived {
+    #[error("the leader has no archive; set backup.archive on every member")]
+    NoArchive,
+    #[error("the leader has changed; run the command again")]
+    LeaderChanged,
+    /// The log is not being uploaded, as the archive's status reports.
+    #[error("{status}")]
+    LogFailing { status: String },
+    #[error(transparent)]
+    Failed(Arc<dyn Error + Send + Sync>),
 }

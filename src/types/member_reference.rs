@@ -8,15 +8,27 @@ use super::{ClusterRequest, Member, NodeId};
 const ID: &str = "id:";
 const NAME: &str = "name:";
 
+/// A reference that is the ID of one member and the name of another.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{reference} is ambiguous: it means node {id}, and is the name of node {other}; write \
+     {ID}{id} or {NAME}{reference}"
+)]
+pub(crate) struct AmbiguousMember {
+    reference: String,
+    id: NodeId,
+    other: NodeId,
+}
+
 impl ClusterRequest {
     /// Returns whether the request has to be [resolved](Self::resolve).
     pub(crate) fn may_be_ambiguous(&mut self) -> bool {
         self.references().iter().any(|reference| !is_plain_name(reference))
     }
 
-    /// Rewrites the member references so that every leader interprets them as intended. Returns an
-    /// error message if a reference is ambiguous.
-    pub(crate) fn resolve(&mut self, members: &[Member]) -> Result<(), String> {
+    /// Rewrites the member references so that every leader interprets them as intended. Fails if
+    /// a reference is ambiguous.
+    pub(crate) fn resolve(&mut self, members: &[Member]) -> Result<(), AmbiguousMember> {
         for reference in self.references().into_iter().filter(|reference| !is_plain_name(reference))
         {
             *reference = resolve(reference, members)?;
@@ -49,7 +61,7 @@ fn is_plain_name(reference: &str) -> bool {
         && !reference.starts_with(NAME)
 }
 
-fn resolve(reference: &str, members: &[Member]) -> Result<String, String> {
+fn resolve(reference: &str, members: &[Member]) -> Result<String, AmbiguousMember> {
     let named = |name: &str| members.iter().find(|member| member.name == name).map(|it| it.id);
     // An ID below the highest may belong to a removed member, because a removal may be retried.
     let was_assigned = |id: &NodeId| *id > 0 && members.iter().any(|member| member.id >= *id);
@@ -57,10 +69,9 @@ fn resolve(reference: &str, members: &[Member]) -> Result<String, String> {
     let by_id = explicit_id.or(reference.parse().ok().filter(was_assigned));
     let explicit_name = reference.strip_prefix(NAME).and_then(named);
     match (by_id.or(explicit_name), named(reference)) {
-        (Some(id), Some(other)) if id != other => Err(format!(
-            "{reference} is ambiguous: it means node {id}, and is the name of node {other}; write \
-             {ID}{id} or {NAME}{reference}"
-        )),
+        (Some(id), Some(other)) if id != other => {
+            Err(AmbiguousMember { reference: reference.to_owned(), id, other })
+        }
         (Some(id), _) => {
             // Leading zeros prevent the ID from matching a name if its node has been removed.
             let mut text = id.to_string();

@@ -35,7 +35,7 @@ use crate::runtime::blocking;
 use crate::storage::archive::{Archive, Bucket, TimelineMark};
 use crate::sync::Mutex;
 use crate::telemetry::NodeMetrics;
-use crate::types::archive::{ArchiveStatus, Point};
+use crate::types::archive::{ArchiveStatus, NotArchived, Point};
 
 /// How often marks are taken, and conditions are polled.
 const TICK: Duration = Duration::from_millis(100);
@@ -140,10 +140,10 @@ impl ArchiveRecord {
     }
 
     /// Asks for a snapshot, once for each ticket. Returns its point when it is in the archive.
-    pub(super) fn request_snapshot(&self, ticket: u64) -> Result<Option<Point>, String> {
+    pub(super) fn request_snapshot(&self, ticket: u64) -> Result<Option<Point>, NotArchived> {
         let outcome = self.requests.lock().poll(ticket);
         let error = self.progress.lock().log_error.clone();
-        outcome.or(error.map(Err)).transpose()
+        outcome.or(error.map(|status| Err(NotArchived::LogFailing { status }))).transpose()
     }
 }
 

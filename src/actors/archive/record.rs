@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::storage::archive::{Archive, Catalog, Chain, Claim, LogName, Name, TimelineMark};
-use crate::types::archive::{ArchiveStatus, Point};
+use crate::types::archive::{ArchiveStatus, NotArchived, Point};
 
 /// The maximum number of marks. When it is reached, every second mark in the older half is dropped.
 /// The newer half covers at least 27 minutes, at one mark per 100 ms.
@@ -62,11 +62,11 @@ pub(super) enum Incident {
 
 /// The newest requests for a snapshot: each caller's ticket, and the outcome once there is one.
 #[derive(Default)]
-pub(super) struct Requests(VecDeque<(u64, Option<Result<Point, String>>)>);
+pub(super) struct Requests(VecDeque<(u64, Option<Result<Point, NotArchived>>)>);
 
 impl Requests {
     /// Returns the outcome for a ticket, and adds the ticket if it is new.
-    pub(super) fn poll(&mut self, ticket: u64) -> Option<Result<Point, String>> {
+    pub(super) fn poll(&mut self, ticket: u64) -> Option<Result<Point, NotArchived>> {
         if let Some((_, outcome)) = self.0.iter().find(|(it, _)| *it == ticket) {
             return outcome.clone();
         }
@@ -79,7 +79,7 @@ impl Requests {
         self.0.iter().filter(|(_, outcome)| outcome.is_none()).map(|(ticket, _)| *ticket).collect()
     }
 
-    pub(super) fn settle(&mut self, tickets: &[u64], result: &Result<Point, String>) {
+    pub(super) fn settle(&mut self, tickets: &[u64], result: &Result<Point, NotArchived>) {
         for (_, outcome) in self.0.iter_mut().filter(|(it, _)| tickets.contains(it)) {
             outcome.get_or_insert_with(|| result.clone());
         }

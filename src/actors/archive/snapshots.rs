@@ -15,7 +15,7 @@ use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::archive::{Archive, Claim, Manifest, Name, OBJECT_BYTES};
 use crate::storage::state::Export;
-use crate::types::archive::Point;
+use crate::types::archive::{NotArchived, Point};
 use crate::types::snapshot_stream::StreamCursor;
 
 /// The minimum interval between two listings.
@@ -80,8 +80,11 @@ impl Archiver {
             }
             let outcome = self.check_and_mend(archive, &mut checks, !tickets.is_empty()).await;
             let (is_ok, result) =
-                (outcome.is_ok(), outcome.as_ref().copied().map_err(ToString::to_string));
-            self.record_outcome(|it| &mut it.snapshot_error, outcome.map(drop));
+                (outcome.is_ok(), outcome.map_err(|error| NotArchived::Failed(error.into())));
+            self.record_outcome(
+                |it| &mut it.snapshot_error,
+                result.clone().map(drop).map_err(Failure::from),
+            );
             self.record().requests.lock().settle(&tickets, &result);
             (due, checked_under) = (Instant::now(), claim);
             if is_ok {

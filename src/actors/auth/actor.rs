@@ -122,13 +122,17 @@ fn reload(args: &AuthArgs) {
     }
 }
 
-fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0} can be reached from other machines, and requests are not authenticated; listen on a \
+     loopback address"
+)]
+struct OpenListener(SocketAddr);
+
+fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), OpenListener> {
     match listeners.iter().find(|addr| !addr.ip().is_loopback()) {
         None => Ok(()),
-        Some(open) => Err(format!(
-            "{open} can be reached from other machines, and requests are not authenticated; \
-             listen on a loopback address"
-        )),
+        Some(open) => Err(OpenListener(*open)),
     }
 }
 

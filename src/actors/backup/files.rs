@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::catalog::Catalog;
+use super::error::BackupError;
 use super::lineage::{self, Backup, Lineage, Store};
 use super::target::check_directory;
 use crate::auth::sealed_file::is_sealed;
@@ -85,9 +86,9 @@ impl Files {
     ///
     /// # Errors
     /// Fails if the directory cannot be listed or written.
-    pub(super) fn check_and_list(&self, store: Option<&Store>) -> Result<Listing, String> {
+    pub(super) fn check_and_list(&self, store: Option<&Store>) -> Result<Listing, BackupError> {
         check_directory(&self.directory)?;
-        self.backups(store).map_err(|error| format!("{}: {error}", self.directory.display()))
+        self.backups(store).map_err(BackupError::at(&self.directory))
     }
 
     fn backups(&self, store: Option<&Store>) -> io::Result<Listing> {
@@ -149,14 +150,14 @@ impl Files {
     }
 
     /// Records whether the command still has to accept the newest backup.
-    pub(super) fn set_pending(&self, is_pending: bool) -> Result<(), String> {
+    pub(super) fn set_pending(&self, is_pending: bool) -> Result<(), BackupError> {
         let marker = self.marker();
         let done = match is_pending {
             true => File::create(&marker).map(drop),
             false if marker.exists() => fs::remove_file(&marker),
             false => Ok(()),
         };
-        done.map_err(|error| format!("{}: {error}", marker.display()))
+        done.map_err(BackupError::at(&marker))
     }
 
     fn marker(&self) -> PathBuf {
@@ -168,15 +169,15 @@ impl Files {
         &self,
         header: &SnapshotHeader,
         snapshot: &mut dyn Read,
-    ) -> Result<PathBuf, String> {
-        let old = |error: io::Error| format!("an old file cannot be removed: {error}");
+    ) -> Result<PathBuf, BackupError> {
+        let old = BackupError::Cleanup;
         let remove = |name: &str| fs::remove_file(self.directory.join(name)).map_err(old);
         self.list(&[UNFINISHED]).map_err(old)?.iter().try_for_each(|(name, _)| remove(name))?;
         let earlier = self.backups(None).map_err(old)?.backups;
         let name = self.free_name();
         let path = self.directory.join(&name);
         self.copy(snapshot, &path)?;
-        let file = fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let file = fs::metadata(&path).map_err(BackupError::at(&path))?;
         let index = header.last_log_id.map_or(0, |last| last.index);
         self.catalog().insert(name, (&file).into(), Lineage::Ancestor { index });
         let expired = lineage::expired(&earlier, self.keep.saturating_sub(1), wall());
@@ -216,19 +217,18 @@ impl Files {
     }
 
     /// Copies a snapshot to `path`, and verifies the whole copy.
-    fn copy(&self, snapshot: &mut dyn Read, path: &Path) -> Result<(), String> {
+    fn copy(&self, snapshot: &mut dyn Read, path: &Path) -> Result<(), BackupError> {
         let unfinished = path.with_extension(&UNFINISHED[1..]);
-        let failed = |error: &dyn std::fmt::Display| {
-            // The original error is more useful than a failure to clean up.
-            let _ = fs::remove_file(&unfinished);
-            format!("{}: {error}", path.display())
-        };
-
-        self.write(snapshot, &unfinished).map_err(|error| failed(&error))?;
-        self.verify(&unfinished).map_err(|error| failed(&error))?;
-        let placed = fs::rename(&unfinished, path);
-        let directory = path.parent().unwrap_or(Path::new("."));
-        placed.and_then(|()| File::open(directory)?.sync_all()).map_err(|error| failed(&error))
+        let written = self.write(snapshot, &unfinished).map_err(BackupError::at(path));
+        let placed = written.and_then(|()| {
+            self.verify(&unfinished)
+                .map_err(|source| BackupError::Unverified { path: path.to_owned(), source })?;
+            let directory = path.parent().unwrap_or(Path::new("."));
+            let renamed = fs::rename(&unfinished, path);
+            renamed.and_then(|()| File::open(directory)?.sync_all()).map_err(BackupError::at(path))
+        });
+        // The original error is more useful than a failure to clean up.
+        placed.inspect_err(|_| drop(fs::remove_file(&unfinished)))
     }
 
     fn write(&self, snapshot: &mut dyn Read, path: &Path) -> io::Result<()> {
@@ -242,7 +242,7 @@ impl Files {
         to.into_inner()?.sync_all()
     }
 
-    fn verify(&self, path: &Path) -> Result<(), Box<dyn Error>> {
+    fn verify(&self, path: &Path) -> Result<(), Box<dyn Error + Send + Sync>> {
         let from = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
         let from: Box<dyn Read> = match self.seal() {
             Some(key) => Box::new(key.read_sealed(from)?),

@@ -16,6 +16,7 @@
 //! report any problem.
 
 mod catalog;
+mod error;
 mod files;
 mod lineage;
 mod record;
@@ -30,6 +31,7 @@ use ractor::ActorProcessingErr;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::error::BackupError;
 use self::files::{Files, Listing};
 use self::lineage::Store;
 pub(super) use self::record::BackupRecord;
@@ -57,7 +59,7 @@ pub enum BackupMessage {
     /// A backup is due.
     Due,
     /// An attempt to take a backup has finished.
-    Taken(Result<PathBuf, String>),
+    Taken(Result<PathBuf, BackupError>),
     /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
@@ -128,7 +130,7 @@ impl ChildActor for BackupActor {
                 myself.run("schedule", next.await_due(Duration::ZERO, Some(path)));
             }
             BackupMessage::Taken(Err(error)) => {
-                backups.failed("no backup was taken", error);
+                backups.failed("no backup was taken", &error);
                 myself.run("schedule", next.await_due(PAUSE_MAX, None));
             }
             #[cfg(test)]
@@ -168,7 +170,7 @@ impl Backups {
                 match self.run_command(&path).await {
                     Ok(()) => self.update(|record| record.attempt_error = None),
                     Err(error) => {
-                        self.failed("backup.command failed", error);
+                        self.failed("backup.command failed", &error);
                         waiting = Some(path);
                     }
                 }
@@ -205,7 +207,7 @@ impl Backups {
             (files.check_and_list(store.as_ref()), command.as_deref().map_or(Ok(()), check_command))
         };
         let (listing, command) = self.on_disk(check).await;
-        let error = listing.as_ref().err().cloned().or(command.err());
+        let error = listing.as_ref().err().or(command.as_ref().err()).map(ToString::to_string);
         let (backups, now) = (listing.as_ref().map_or(&[][..], |it| &it.backups), wall());
         let last = lineage::last(backups, now).and_then(|last| last.started_at(now));
         let names = backups.iter().filter(|it| it.is_protected()).map(|it| it.name.clone());
@@ -232,15 +234,15 @@ impl Backups {
         self.handles.health.set_backup(record.clone());
     }
 
-    fn failed(&self, what: &str, error: String) {
+    fn failed(&self, what: &str, error: &BackupError) {
         self.metrics.backup_failed();
         tracing::error!(%error, "{what}; retrying within a minute");
-        self.update(|record| record.attempt_error = Some(error));
+        self.update(|record| record.attempt_error = Some(error.to_string()));
     }
 
-    async fn take(&self) -> Result<PathBuf, String> {
+    async fn take(&self) -> Result<PathBuf, BackupError> {
         let (snapshots, has_command) = (&self.handles.snapshot, self.config.command.is_some());
-        let export = snapshots.open_export().await.map_err(|error| error.to_string())?;
+        let export = snapshots.open_export().await?;
         self.on_disk(move |files| files.set_pending(has_command)).await?;
         let add = move |files: &Files| {
             (files.add(export.header(), &mut export.file_bytes()), export.has_failed())
@@ -250,7 +252,7 @@ impl Backups {
         }
         // Fall back to an export file. Compaction cannot invalidate it, and writing it reports a
         // corrupt state.
-        let file = snapshots.export().await.map_err(|error| error.to_string())?;
+        let file = snapshots.export().await?;
         self.on_disk(move |files| files.add(file.header(), &mut file.bytes())).await
     }
 
@@ -265,19 +267,18 @@ impl Backups {
     }
 
     /// Runs the command that copies a backup elsewhere. Its timeout is the backup interval.
-    async fn run_command(&self, path: &Path) -> Result<(), String> {
+    async fn run_command(&self, path: &Path) -> Result<(), BackupError> {
         let Some(command) = &self.config.command else { return Ok(()) };
         let mut process = Command::new(command);
         process.arg(path).stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
-        let name = command.display();
-        let time = Duration::from_secs(self.config.every_seconds);
-        match timeout(time, process.status()).await {
+        let (command, seconds) = (command.clone(), self.config.every_seconds);
+        match timeout(Duration::from_secs(seconds), process.status()).await {
             Ok(Ok(status)) if status.success() => {
                 self.on_disk(|files| files.set_pending(false)).await
             }
-            Ok(Ok(status)) => Err(format!("{name} failed with {status}")),
-            Ok(Err(error)) => Err(format!("{name} cannot be run: {error}")),
-            Err(_) => Err(format!("{name} was still running after {} s", time.as_secs())),
+            Ok(Ok(status)) => Err(BackupError::CommandFailed { command, status }),
+            Ok(Err(source)) => Err(BackupError::CommandNotStarted { command, source }),
+            Err(_) => Err(BackupError::CommandTimedOut { command, seconds }),
         }
     }
 }

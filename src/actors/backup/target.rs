@@ -5,17 +5,19 @@ use std::{env, fs, io};
 
 use rustix::fs::{Access, access};
 
+use super::error::BackupError;
+
 /// Fails unless files can be listed and created in `directory`. It is never created: a missing one
 /// usually means that a disk is not mounted.
-pub(super) fn check_directory(directory: &Path) -> Result<(), String> {
+pub(super) fn check_directory(directory: &Path) -> Result<(), BackupError> {
     let writable = |_| Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?);
-    fs::read_dir(directory).and_then(writable).map_err(|error| {
-        format!("backup.directory {} cannot be used: {error}", directory.display())
-    })
+    fs::read_dir(directory)
+        .and_then(writable)
+        .map_err(|source| BackupError::UnusableDirectory { path: directory.to_owned(), source })
 }
 
 /// Fails unless `command` is an executable file. A bare name is looked up in `PATH`.
-pub(super) fn check_command(command: &Path) -> Result<(), String> {
+pub(super) fn check_command(command: &Path) -> Result<(), BackupError> {
     let is_bare = !command.as_os_str().as_encoded_bytes().contains(&b'/');
     let checked = match env::var_os("PATH") {
         Some(path) if is_bare => env::split_paths(&path)
@@ -25,11 +27,7 @@ pub(super) fn check_command(command: &Path) -> Result<(), String> {
         None if is_bare => Ok(()),
         _ => check_executable(command),
     };
-    checked.map_err(|error| {
-        let has_space = command.to_string_lossy().contains(' ');
-        let hint = if has_space { "; name a program, without arguments" } else { "" };
-        format!("backup.command {} cannot be run: {error}{hint}", command.display())
-    })
+    checked.map_err(|source| BackupError::UnusableCommand { command: command.to_owned(), source })
 }
 
 fn check_executable(path: &Path) -> io::Result<()> {
@@ -48,7 +46,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (directory, file) = (directory.path(), directory.path().join("file"));
         fs::write(&file, "").unwrap();
-        assert_eq!((check_directory(directory), check_command("sh".as_ref())), (Ok(()), Ok(())));
+        check_directory(directory).unwrap();
+        check_command("sh".as_ref()).unwrap();
         for (checked, cause) in [
             (check_directory(&directory.join("missing")), "No such file"),
             (check_directory(&file), "Not a directory"),
@@ -56,7 +55,7 @@ mod tests {
             (check_command(directory), "is a directory"),
             (check_command("sh -c true".as_ref()), "not in PATH; name a program"),
         ] {
-            let error = checked.unwrap_err();
+            let error = checked.unwrap_err().to_string();
             assert!(error.contains(cause), "{error}");
         }
     }

@@ -238,7 +238,9 @@ pub(super) fn quorum_heard_at(
 
 fn exit_reason(fatal: &Fatal<TypeConfig>) -> ExitReason {
     match fatal {
-        Fatal::StorageError(error) => ExitReason::StorageFailed(error.to_string()),
+        Fatal::StorageError(error) => {
+            ExitReason::StorageFailed(format!("{error}; check the disk before the next start"))
+        }
         other => ExitReason::ConsensusFailed(other.to_string()),
     }
 }

@@ -22,7 +22,8 @@ pub(super) async fn run(
     arguments: BenchArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let plan = Plan::from_arguments(arguments).map_err(CommandError::Usage)?;
+    let plan =
+        Plan::from_arguments(arguments).map_err(|error| CommandError::Usage(error.to_string()))?;
     let driver = Native::connect(global, &plan).await?;
     let endpoints = driver.unoptimized_endpoints().await;
     if let Some(warning) = build_warning(cfg!(debug_assertions), &endpoints) {

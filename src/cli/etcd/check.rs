@@ -78,7 +78,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         && !check.is_running
         && let Some(accepted) = runtime.block_on(check.forecast.invitation())
     {
-        check.problems.extend(accepted.err());
+        check.problems.extend(accepted.err().map(|fork| fork.to_string()));
         check
             .print("source", "the cluster, which has changed over; etcd's files are not needed")?;
     } else if has_etcd_data(data_dir) {

@@ -46,6 +46,27 @@ pub(super) struct FlagValues {
     pub(super) unknown: Vec<String>,
 }
 
+/// Why a configuration file cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error(transparent)]
+    Unreadable(#[from] std::io::Error),
+    #[error("the file is neither UTF-8 nor UTF-16")]
+    Encoding,
+    #[error(transparent)]
+    Yaml(#[from] yaml::YamlError),
+    #[error("the file has several YAML documents")]
+    SeveralDocuments,
+    #[error("expected a mapping of flags to values")]
+    NotAMapping,
+    #[error("a key is not a string")]
+    KeyNotAString,
+    #[error("unknown key {key}; write {meant}")]
+    Misspelled { key: String, meant: String },
+    #[error("the value of {key} is a mapping")]
+    Nested { key: String },
+}
+
 /// Reads all sources. An argument overrides a variable, and a configuration file replaces both.
 pub(super) fn read(
     arguments: &[OsString],
@@ -95,7 +116,7 @@ pub(in crate::cli) fn fuzz(text: &str) {
             let _ = given.check();
             given.values.keys().for_each(|flag| drop(super::urls::urls(&given, flag)));
         }
-        Err(reason) => assert!(!reason.contains('\n'), "{reason:?}"),
+        Err(reason) => assert!(!reason.to_string().contains('\n'), "{reason:?}"),
     }
 }
 
@@ -161,33 +182,32 @@ impl FlagValues {
         Ok(())
     }
 
-    fn read_file(&mut self, path: &str) -> Result<(), String> {
+    fn read_file(&mut self, path: &str) -> Result<(), FileError> {
         let mut bytes = Vec::new();
         File::open(path)
-            .and_then(|file| Bounded::new(file, FILE_BYTES_MAX).read_to_end(&mut bytes))
-            .map_err(|error| error.to_string())?;
-        self.read_yaml(&yaml::decode(bytes).ok_or("the file is neither UTF-8 nor UTF-16")?)
+            .and_then(|file| Bounded::new(file, FILE_BYTES_MAX).read_to_end(&mut bytes))?;
+        self.read_yaml(&yaml::decode(bytes).ok_or(FileError::Encoding)?)
     }
 
-    fn read_yaml(&mut self, text: &str) -> Result<(), String> {
+    fn read_yaml(&mut self, text: &str) -> Result<(), FileError> {
         let mut documents = yaml::load(text.trim_start_matches('\u{feff}'))?;
         documents.retain(|document| !document.is_null());
         match &documents[..] {
             [] => Ok(()),
             [document] => self.read_mapping("", document),
-            _ => Err("the file has several YAML documents".to_owned()),
+            _ => Err(FileError::SeveralDocuments),
         }
     }
 
-    fn read_mapping(&mut self, prefix: &str, mapping: &Yaml) -> Result<(), String> {
+    fn read_mapping(&mut self, prefix: &str, mapping: &Yaml) -> Result<(), FileError> {
         if mapping.is_null() {
             return Ok(());
         }
         let section = |key: &str| SECTIONS.iter().find(|it| it.0 == key).map(|it| it.1);
         let treatment_of = |key: &str| treatment(without_experimental(&format!("{prefix}{key}")));
-        for (key, value) in mapping.as_hash().ok_or("expected a mapping of flags to values")? {
+        for (key, value) in mapping.as_hash().ok_or(FileError::NotAMapping)? {
             // Go matches keys regardless of case.
-            let key = key.as_str().ok_or("a key is not a string")?.to_lowercase();
+            let key = key.as_str().ok_or(FileError::KeyNotAString)?.to_lowercase();
             let meant = key.replace('_', "-");
             if let Some(inner) =
                 section(&key).or((prefix == "discovery-" && key == "client").then_some(prefix))
@@ -197,11 +217,11 @@ impl FlagValues {
             {
                 // Ignoring a misspelled key is unsafe: it may be a security setting or the data
                 // directory.
-                return Err(format!("unknown key {key}; write {meant}"));
+                return Err(FileError::Misspelled { key, meant });
             } else {
                 let is_unused = treatment_of(&key).is_none_or(|it| it == Treatment::Ignored);
                 let value = scalar(value).or(is_unused.then(String::new));
-                let value = value.ok_or_else(|| format!("the value of {key} is a mapping"))?;
+                let value = value.ok_or_else(|| FileError::Nested { key: key.clone() })?;
                 self.set_if_known(&format!("{prefix}{key}"), value, &format!("key {key}"));
             }
         }

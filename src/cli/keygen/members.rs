@@ -32,9 +32,8 @@ pub(super) fn check(
     let queried = runtime.block_on(async {
         Ok(global.one_shot_client()?.build()?.cluster().member_health().await?)
     });
-    let queried =
-        queried.map_err(|error: CommandError| error.explained(&global.rejections).to_string());
-    match decide(queried, global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
+    let queried = queried.map_err(|error: CommandError| error.explained(&global.rejections));
+    match decide(queried.as_deref(), global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
         Verdict::Ready => Ok(None),
         Verdict::Unchecked(reason) => {
             Ok(Some(format!("not checked that every member has taken the previous step: {reason}")))
@@ -48,7 +47,7 @@ pub(super) fn check(
 
 /// Decides from the members' health. `has_endpoints` means that `--endpoints` is not the default.
 fn decide(
-    queried: Result<Vec<MemberHealth>, String>,
+    queried: Result<&[MemberHealth], &CommandError>,
     has_endpoints: bool,
     ids: &KeyIds,
     step: RotationStep,
@@ -123,13 +122,13 @@ mod tests {
         for (queried, expected) in [
             (Ok(vec![member(Some(ids(1)))]), ["ready", "ready"]),
             (Ok(vec![member(Some(lagging))]), ["refused", "refused"]),
-            (Err("connection refused".to_owned()), ["warned", "refused"]),
+            (Err(CommandError::Client(Failure::Overloaded.into())), ["warned", "refused"]),
             (Ok(vec![member(Some(ids(2)))]), ["warned", "refused"]),
             (Ok(vec![member(Some(ids(1))), member(None)]), ["warned", "warned"]),
             (Ok(Vec::new()), ["warned", "warned"]),
         ] {
             let verdict = |has_endpoints| match decide(
-                queried.clone(),
+                queried.as_deref(),
                 has_endpoints,
                 &ids(1),
                 RotationStep::Switched,

@@ -140,7 +140,7 @@ pub(super) async fn snapshot(
     let (archive, catalog) = find(url, key, target).await?;
     let recovered = match rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await {
         // An idle cluster uploads nothing, so its archive ends with its last write.
-        Err(error) if point.to_time.is_some() && error.is_past_the_end() => {
+        Err(ArchiveError::PastTheEnd { .. }) if point.to_time.is_some() => {
             let end = rebuild(&archive, &catalog, Target::End, Scratch::inside(scratch)?).await?;
             terminal.warn(&format!(
                 "the archive ends before that time, with {}; any later write was not archived",

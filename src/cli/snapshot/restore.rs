@@ -113,7 +113,7 @@ impl RestoreArguments {
         let (name, mut members) = (&self.name, self.initial_cluster.clone());
         let mut advertised = Vec::new();
         for url in &self.initial_advertise_peer_urls {
-            peer_url::address(url).map_err(invalid)?;
+            peer_url::address(url).map_err(|error| invalid(error.to_string()))?;
             let own = parse_members(&format!("{name}={url}")).map_err(usage)?;
             advertised.extend(own.peer_addr(name).map(str::to_owned));
             members.get_or_insert(own);

@@ -10,7 +10,7 @@ use serde::de::{
 };
 use serde::{Deserialize, Deserializer};
 
-use super::line::{ImportedPair, LINE_BYTES_MAX};
+use super::line::{ImportedPair, LINE_BYTES_MAX, without_position};
 use crate::json::Base64;
 
 /// How many of etcdctl's pairs without a value are held back until one has a value. The output of
@@ -26,6 +26,15 @@ pub(in crate::cli) enum Document {
     Consul,
     /// An object with the pairs in `kvs`.
     Etcdctl,
+}
+
+/// Why a document cannot be read further.
+#[derive(Debug, thiserror::Error)]
+#[error("{}{hint}", without_position(source))]
+pub(in crate::cli) struct DocumentError {
+    pub(super) line: u64,
+    source: serde_json::Error,
+    hint: &'static str,
 }
 
 #[derive(Deserialize)]
@@ -77,12 +86,12 @@ impl Document {
         }
     }
 
-    /// Passes each pair to `sink`. An error consists of the line number and the reason.
+    /// Passes each pair to `sink`.
     pub(in crate::cli) fn read(
         self,
         input: impl BufRead,
         sink: Sink<'_>,
-    ) -> Result<(), (u64, String)> {
+    ) -> Result<(), DocumentError> {
         let position = Position::default();
         let mut json =
             serde_json::Deserializer::from_reader(CountingReader { input, position: &position });
@@ -93,10 +102,8 @@ impl Document {
         };
         let is_complete = read.is_ok();
         read.and_then(|()| json.end()).map_err(|error| {
-            // The message may quote the input.
-            let text = error.to_string().replace(char::is_control, " ");
-            let what = text.split(" at line ").next().unwrap_or(&text);
-            let is_other_format = self == Self::Consul && what.starts_with("unknown field");
+            let is_other_format =
+                self == Self::Consul && error.is_data() && !position.has_entry.get();
             let hint = if is_other_format {
                 "; an array is read as 'consul kv export' writes it"
             } else if is_complete && error.is_syntax() {
@@ -104,7 +111,7 @@ impl Document {
             } else {
                 ""
             };
-            (position.line(), format!("{what}{hint}"))
+            DocumentError { line: position.line(), source: error, hint }
         })
     }
 }
@@ -114,6 +121,8 @@ struct Position {
     line_feeds: Cell<u64>,
     /// The bytes read since the end of the last pair.
     bytes: Cell<usize>,
+    /// Whether any entry had the expected fields.
+    has_entry: Cell<bool>,
 }
 
 impl Position {
@@ -130,7 +139,7 @@ struct CountingReader<'a, R> {
 
 impl<R: Read> Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (read, Position { line_feeds, bytes }) = (self.input.read(buffer)?, self.position);
+        let (read, Position { line_feeds, bytes, .. }) = (self.input.read(buffer)?, self.position);
         line_feeds
             .update(|it| it + buffer[..read].iter().filter(|it| **it == b'\n').count() as u64);
         bytes.update(|it| it + read);
@@ -166,6 +175,7 @@ impl<'de, E: DeserializeOwned + Into<ImportedPair>> Visitor<'de> for Pairs<'_, E
     fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
         while let Some(entry) = entries.next_element::<E>()? {
             self.position.bytes.set(0);
+            self.position.has_entry.set(true);
             let pair = entry.into().checked().map_err(de::Error::custom)?;
             if !(self.sink)(self.position.line(), pair) {
                 return Err(de::Error::custom("the import has stopped"));

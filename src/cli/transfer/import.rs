@@ -18,12 +18,11 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
 use super::document::Document;
-use super::line::{ImportedPair, LINE_BYTES_MAX, parse};
+use super::line::{ImportedPair, LINE_BYTES_MAX, PairError, parse};
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, Error};
-use crate::types::limits::REQUEST_BYTES_MAX;
 
 /// The number of lines that are read ahead of the writes.
 const LINES_AHEAD: usize = 256;
@@ -187,7 +186,8 @@ fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>)
     let input = BufReader::new(start.chain(input));
     let Some(document) = Document::of(start) else { return read_lines(input, to) };
     let read = document.read(input, &mut |line, pair| to.blocking_send(Ok((line, pair))).is_ok());
-    if let Err((line, reason)) = read {
+    if let Err(error) = read {
+        let (line, reason) = (error.line, error.to_string());
         // If the receiver is gone, an earlier error was reported.
         let _ = to.blocking_send(Err(CommandError::Line { line, reason }));
     }
@@ -204,16 +204,13 @@ fn read_lines(
         (&mut input).take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut bytes)?;
         let parsed = match bytes.len() {
             0 => return Ok(()),
-            length if length > LINE_BYTES_MAX => Err(format!(
-                "longer than {LINE_BYTES_MAX} bytes; write one key-value pair per line, with \
-                 at most {REQUEST_BYTES_MAX} bytes of key and value"
-            )),
+            length if length > LINE_BYTES_MAX => Err(PairError::LineTooLong),
             _ => parse(&bytes),
         };
         let (message, continues) = match parsed {
             Ok(None) => continue,
             Ok(Some(pair)) => (Ok((line, pair)), true),
-            Err(reason) => (Err(CommandError::Line { line, reason }), false),
+            Err(error) => (Err(CommandError::Line { line, reason: error.to_string() }), false),
         };
         if to.blocking_send(message).is_err() || !continues {
             break;
@@ -293,12 +290,12 @@ impl Import {
 mod tests {
     use super::*;
 
-    fn lines_of(text: &[u8]) -> Vec<Result<u64, String>> {
+    fn lines_of(text: &[u8]) -> Vec<Result<u64, CommandError>> {
         let (sender, mut receiver) = mpsc::channel(16);
         read_lines(text, &sender).expect("readable");
         drop(sender);
         std::iter::from_fn(|| receiver.try_recv().ok())
-            .map(|read| read.map(|(line, _)| line).map_err(|error| error.line()))
+            .map(|read| read.map(|(line, _)| line))
             .collect()
     }
 
@@ -306,15 +303,18 @@ mod tests {
     fn line_numbers_include_blank_lines_and_reading_stops_at_the_first_error() {
         let pair = "{\"key\":\"aw==\",\"value\":\"\"}";
         let read = lines_of(format!("{pair}\n\n{pair}\nnonsense\n{pair}").as_bytes());
-        assert_eq!(read[..2], [Ok(1), Ok(3)]);
+        assert!(matches!(read[..2], [Ok(1), Ok(3)]), "{read:?}");
         assert_eq!(read.len(), 3);
-        let error = read[2].as_ref().expect_err("nonsense");
+        let error = read[2].as_ref().expect_err("nonsense").line();
         assert!(error.starts_with("line 4: invalid record"), "{error}");
     }
 
     #[test]
     fn an_endless_line_is_refused_without_reading_it_all() {
         let read = lines_of(&vec![b'x'; LINE_BYTES_MAX * 2]);
-        assert!(matches!(&read[..], [Err(error)] if error.contains("longer than")), "{read:?}");
+        assert!(
+            matches!(&read[..], [Err(error)] if error.line().contains("longer than")),
+            "{read:?}"
+        );
     }
 }

@@ -10,6 +10,32 @@ use crate::types::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX};
 /// allows for numbers and spaces.
 pub(super) const LINE_BYTES_MAX: usize = (REQUEST_BYTES_MAX + KEY_BYTES_MAX) / 3 * 4 + 4_096;
 
+const EXAMPLE: &str = "write {\"key\": BASE64, \"value\": BASE64} on one line";
+
+/// Why a pair cannot be imported.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::cli) enum PairError {
+    #[error("the key is empty; give at least one byte")]
+    EmptyKey,
+    #[error("the key has {bytes} bytes; at most {KEY_BYTES_MAX} are allowed")]
+    KeyTooLong { bytes: usize },
+    #[error(
+        "key \"{}\" and its value have {bytes} bytes; at most {REQUEST_BYTES_MAX} can be \
+         imported, so write this pair through etcd's API",
+        key.escape_ascii()
+    )]
+    TooLarge { key: Vec<u8>, bytes: usize },
+    #[error(
+        "longer than {LINE_BYTES_MAX} bytes; write one key-value pair per line, with at most \
+         {REQUEST_BYTES_MAX} bytes of key and value"
+    )]
+    LineTooLong,
+    #[error("invalid record: expected a JSON object; {EXAMPLE}")]
+    NotAnObject,
+    #[error("invalid record: {}; {EXAMPLE}", without_position(.0))]
+    Json(#[from] serde_json::Error),
+}
+
 /// A pair as it is exported.
 #[derive(Debug, Serialize)]
 pub(super) struct ExportedPair {
@@ -50,46 +76,40 @@ pub(in crate::cli) struct ImportedPair {
 }
 
 impl ImportedPair {
-    pub(super) fn checked(self) -> Result<Self, String> {
+    pub(super) fn checked(self) -> Result<Self, PairError> {
         match self.key.0.len() {
-            0 => Err("the key is empty; give at least one byte".to_owned()),
-            bytes if bytes > KEY_BYTES_MAX => {
-                Err(format!("the key has {bytes} bytes; at most {KEY_BYTES_MAX} are allowed"))
-            }
+            0 => Err(PairError::EmptyKey),
+            bytes if bytes > KEY_BYTES_MAX => Err(PairError::KeyTooLong { bytes }),
             _ => check_size(&self.key.0, &self.value.0).map(|()| self),
         }
     }
 }
 
 /// Refuses a pair that does not fit in a put. etcd's API can be configured to store larger ones.
-pub(super) fn check_size(key: &[u8], value: &[u8]) -> Result<(), String> {
+pub(super) fn check_size(key: &[u8], value: &[u8]) -> Result<(), PairError> {
     match key.len() + value.len() {
         ..=REQUEST_BYTES_MAX => Ok(()),
-        bytes => Err(format!(
-            "key \"{}\" and its value have {bytes} bytes; at most {REQUEST_BYTES_MAX} can be \
-             imported, so write this pair through etcd's API",
-            key.escape_ascii()
-        )),
+        bytes => Err(PairError::TooLarge { key: key.to_vec(), bytes }),
     }
 }
 
 /// Parses a line. Returns `None` if it is blank.
-pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String> {
-    const EXAMPLE: &str = "write {\"key\": BASE64, \"value\": BASE64} on one line";
+pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, PairError> {
     match line.iter().find(|byte| !byte.is_ascii_whitespace()) {
         None => return Ok(None),
         Some(b'{') => {}
         // serde would take the fields of an array in order.
-        Some(_) => return Err(format!("invalid record: expected a JSON object; {EXAMPLE}")),
+        Some(_) => return Err(PairError::NotAnObject),
     }
-    let pair: ImportedPair = serde_json::from_slice(line).map_err(|error| {
-        // The message may quote the input, and an error must be one line.
-        let text = error.to_string().replace(char::is_control, " ");
-        // The caller counts the lines. serde_json would always report "line 1".
-        let what = text.split(" at line ").next().unwrap_or(&text);
-        format!("invalid record: {what}; {EXAMPLE}")
-    })?;
+    let pair: ImportedPair = serde_json::from_slice(line)?;
     pair.checked().map(Some)
+}
+
+/// Formats an error on one line, for a caller that counts the lines itself.
+pub(super) fn without_position(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    // The message may quote the input.
+    error.to_string().trim_end_matches(&position).replace(char::is_control, " ")
 }
 
 #[cfg(test)]
@@ -135,7 +155,7 @@ mod tests {
             ("\u{0}", "invalid record"),
         ];
         for (line, what) in table {
-            let error = parse(line.as_bytes()).expect_err(line);
+            let error = parse(line.as_bytes()).expect_err(line).to_string();
             assert!(error.contains(what) && !error.contains('\n'), "{line}: {error}");
         }
     }

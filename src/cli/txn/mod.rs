@@ -1,11 +1,13 @@
 //! `txn`: a transaction from standard input, in etcdctl's syntax.
 
+mod error;
 pub(super) mod syntax;
 
 use std::io::{BufRead, BufReader, IsTerminal, Stdin, Write, stderr, stdin};
 
 use clap::Args;
 
+use self::error::SyntaxError;
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::json::{TxnJson, print_pair};
@@ -83,7 +85,7 @@ impl<R: BufRead> Lines<R> {
     fn list<T>(
         &mut self,
         prompt: &str,
-        mut read: impl FnMut(&str) -> Result<T, String>,
+        mut read: impl FnMut(&str) -> Result<T, SyntaxError>,
     ) -> Result<Vec<T>, CommandError> {
         if self.interactive {
             writeln!(stderr().lock(), "{prompt}")?;
@@ -93,7 +95,7 @@ impl<R: BufRead> Lines<R> {
             match read(&line) {
                 Ok(item) => list.push(item),
                 Err(reason) if self.interactive => writeln!(stderr().lock(), "{reason}")?,
-                Err(reason) => return Err(self.malformed(&reason)),
+                Err(reason) => return Err(self.malformed(&reason.to_string())),
             }
         }
         Ok(list)

@@ -12,6 +12,7 @@ use std::ffi::OsString;
 use bytes::Bytes;
 use clap::{CommandFactory, FromArgMatches, Parser};
 
+use super::error::{CompareError, SyntaxError, TokenError};
 use crate::cli::bytes::{from_argument, to_argument};
 use crate::cli::delete::DeleteArguments;
 use crate::cli::get::GetArguments;
@@ -31,43 +32,36 @@ enum RequestLine {
 }
 
 /// Parses a comparison.
-pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
-    let example = "write for example mod(\"key\") > \"0\"";
-    let malformed = |what: &str| format!("malformed compare: {what}; {example}");
-    let no_compare = || malformed("no '(' (requests come after an empty line)");
-    let (field, rest) = line.trim().split_once('(').ok_or_else(no_compare)?;
-    let (key, rest) = quoted(rest.trim_start()).map_err(|what| malformed(&what))?;
-    let rest =
-        rest.trim_start().strip_prefix(')').ok_or_else(|| malformed("no ')' after the key"))?;
-    let (operator, rest) =
-        operator(rest.trim_start()).ok_or_else(|| malformed("no =, !=, < or >"))?;
+pub(in crate::cli) fn compare(line: &str) -> Result<Compare, SyntaxError> {
+    Ok(parse_compare(line)?)
+}
+
+fn parse_compare(line: &str) -> Result<Compare, CompareError> {
+    let (field, rest) = line.trim().split_once('(').ok_or(CompareError::NoOpening)?;
+    let (key, rest) = quoted(rest.trim_start())?;
+    let rest = rest.trim_start().strip_prefix(')').ok_or(CompareError::NoClosing)?;
+    let (operator, rest) = operator(rest.trim_start()).ok_or(CompareError::NoOperator)?;
     if rest.starts_with('=') {
-        return Err(malformed("the operator must be =, !=, < or >"));
+        return Err(CompareError::UnknownOperator);
     }
-    let (given, rest) = quoted(rest.trim_start()).map_err(|what| malformed(&what))?;
+    let (given, rest) = quoted(rest.trim_start())?;
     if !rest.trim().is_empty() {
-        return Err(malformed("unexpected text after the value"));
+        return Err(CompareError::TrailingText);
     }
-    let target = target(field.trim(), given).map_err(|what| malformed(&what))?;
+    let target = target(field.trim(), given)?;
     Ok(Compare { range: KeyRange::single(key), target, operator })
 }
 
 /// Returns a parser of requests. Creating it takes much longer than parsing a line.
-pub(in crate::cli) fn request_parser() -> impl FnMut(&str) -> Result<TxnOperation, String> {
+pub(in crate::cli) fn request_parser() -> impl FnMut(&str) -> Result<TxnOperation, SyntaxError> {
     let mut command = RequestLine::command();
     move |line| request(&mut command, line)
 }
 
-fn request(command: &mut clap::Command, line: &str) -> Result<TxnOperation, String> {
+fn request(command: &mut clap::Command, line: &str) -> Result<TxnOperation, SyntaxError> {
     let matches = command.try_get_matches_from_mut(words(line)?);
     let parsed = matches.and_then(|mut it| RequestLine::from_arg_matches_mut(&mut it));
-    let parsed = parsed.map_err(|error| {
-        let text = error.to_string();
-        let first = text.lines().next().unwrap_or_default();
-        let what = first.strip_prefix("error: ").unwrap_or(first);
-        format!("malformed request: {what}; write a put, get or del")
-    })?;
-    match parsed {
+    match parsed? {
         RequestLine::Put(put) => self::put(put),
         RequestLine::Get(get) => Ok(TxnOperation::Range(range(get))),
         RequestLine::Del(delete) => Ok(TxnOperation::DeleteRange(DeleteRangeRequest {
@@ -77,10 +71,10 @@ fn request(command: &mut clap::Command, line: &str) -> Result<TxnOperation, Stri
     }
 }
 
-fn put(arguments: PutArguments) -> Result<TxnOperation, String> {
+fn put(arguments: PutArguments) -> Result<TxnOperation, SyntaxError> {
     let PutArguments { key, value, lease, prev_kv, ignore_value, ignore_lease } = arguments;
     if value.is_none() && !ignore_value {
-        return Err("malformed request: a put needs a value here; write put KEY VALUE".to_owned());
+        return Err(SyntaxError::NoValue);
     }
     Ok(TxnOperation::Put(PutRequest {
         key: from_argument(key),
@@ -118,11 +112,12 @@ fn operator(text: &str) -> Option<(CompareOperator, &str)> {
     operators.iter().find_map(|(sign, operator)| Some((*operator, text.strip_prefix(sign)?)))
 }
 
-fn target(field: &str, given: Bytes) -> Result<CompareTarget, String> {
-    fn number<T: std::str::FromStr>(given: &[u8]) -> Result<T, String> {
+fn target(field: &str, given: Bytes) -> Result<CompareTarget, CompareError> {
+    fn number<T: std::str::FromStr>(given: &[u8]) -> Result<T, CompareError> {
         let text = std::str::from_utf8(given).ok();
-        text.and_then(|text| text.parse().ok())
-            .ok_or_else(|| format!("{:?} is not a number", String::from_utf8_lossy(given)))
+        text.and_then(|text| text.parse().ok()).ok_or_else(|| CompareError::NotANumber {
+            given: String::from_utf8_lossy(given).into(),
+        })
     }
     match field {
         "ver" | "version" => Ok(CompareTarget::Version(number(&given)?)),
@@ -130,12 +125,12 @@ fn target(field: &str, given: Bytes) -> Result<CompareTarget, String> {
         "m" | "mod" => Ok(CompareTarget::ModRevision(number(&given)?)),
         "val" | "value" => Ok(CompareTarget::Value(given)),
         "lease" => Ok(CompareTarget::Lease(number(&given)?)),
-        _ => Err(format!("unknown field {field:?}; use version, create, mod, value or lease")),
+        _ => Err(CompareError::UnknownField { field: field.to_owned() }),
     }
 }
 
 /// Splits a line into words and removes their quotes.
-fn words(line: &str) -> Result<Vec<OsString>, String> {
+fn words(line: &str) -> Result<Vec<OsString>, TokenError> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -144,7 +139,7 @@ fn words(line: &str) -> Result<Vec<OsString>, String> {
             '"' | '`' => quoted(rest)?,
             '\'' => {
                 let (inside, rest) =
-                    rest[1..].split_once('\'').ok_or("a ' is not closed; close it")?;
+                    rest[1..].split_once('\'').ok_or(TokenError::Unclosed('\''))?;
                 (Bytes::copy_from_slice(inside.as_bytes()), rest)
             }
             _ => {
@@ -160,18 +155,18 @@ fn words(line: &str) -> Result<Vec<OsString>, String> {
 }
 
 /// Parses the quoted string at the start of `text`. Returns its bytes and the remaining text.
-fn quoted(text: &str) -> Result<(Bytes, &str), String> {
+fn quoted(text: &str) -> Result<(Bytes, &str), TokenError> {
     if let Some(raw) = text.strip_prefix('`') {
-        let (inside, rest) = raw.split_once('`').ok_or("a ` is not closed; close it")?;
+        let (inside, rest) = raw.split_once('`').ok_or(TokenError::Unclosed('`'))?;
         return Ok((Bytes::copy_from_slice(inside.as_bytes()), rest));
     }
-    let inside = text.strip_prefix('"').ok_or("expected a quoted string; put it in \"\"")?;
+    let inside = text.strip_prefix('"').ok_or(TokenError::Unquoted)?;
     let mut bytes = Vec::new();
     let mut rest = inside;
     loop {
         let mut characters = rest.chars();
         match characters.next() {
-            None => return Err("a \" is not closed; close it".to_owned()),
+            None => return Err(TokenError::Unclosed('"')),
             Some('"') => return Ok((bytes.into(), characters.as_str())),
             Some('\\') => rest = escape(characters.as_str(), &mut bytes)?,
             Some(other) => {
@@ -183,8 +178,8 @@ fn quoted(text: &str) -> Result<(Bytes, &str), String> {
 }
 
 /// Parses what follows a backslash, as in Go. Appends its bytes and returns the remaining text.
-fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
-    let kind = text.chars().next().ok_or("nothing follows a backslash")?;
+fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, TokenError> {
+    let kind = text.chars().next().ok_or(TokenError::LoneBackslash)?;
     let after = &text[kind.len_utf8()..];
     let plain = match kind {
         'a' => 0x07,
@@ -209,11 +204,7 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
                 Some(())
             });
         }
-        // Escape the character, because an error must be one line.
-        _ => {
-            let kind = kind.escape_debug();
-            return Err(format!("invalid escape \\{kind}; write \\\\ for a backslash"));
-        }
+        _ => return Err(TokenError::InvalidEscape(kind)),
     };
     bytes.push(plain);
     Ok(after)
@@ -225,13 +216,13 @@ fn digits(
     count: usize,
     radix: u32,
     take: impl FnOnce(u32) -> Option<()>,
-) -> Result<&str, String> {
+) -> Result<&str, TokenError> {
     let number = text.get(..count).filter(|digits| digits.chars().all(|c| c.is_digit(radix)));
     number
         .and_then(|digits| u32::from_str_radix(digits, radix).ok())
         .and_then(take)
         .map(|()| &text[count..])
-        .ok_or_else(|| format!("an escape needs {count} digits of a character or byte"))
+        .ok_or(TokenError::MissingDigits(count))
 }
 
 #[cfg(test)]
@@ -255,7 +246,7 @@ mod tests {
         ];
         for (line, key, target, operator) in table {
             let range = KeyRange::single(key);
-            assert_eq!(compare(line), Ok(Compare { range, target, operator }), "{line}");
+            assert_eq!(compare(line).ok(), Some(Compare { range, target, operator }), "{line}");
         }
     }
 
@@ -283,7 +274,7 @@ mod tests {
             ("mod(\"\\ud800\") > \"0\"", "needs 4 digits"),
         ];
         for (line, what) in table {
-            let error = compare(line).expect_err(line);
+            let error = compare(line).expect_err(line).to_string();
             assert!(error.contains(what) && !error.contains('\n'), "{line}: {error}");
         }
     }
@@ -296,25 +287,25 @@ mod tests {
             value: value.into(),
             ..PutRequest::default()
         };
-        assert_eq!(request("put k v"), Ok(TxnOperation::Put(put("k", "v"))));
+        assert_eq!(request("put k v").ok(), Some(TxnOperation::Put(put("k", "v"))));
         let line = r#"  put "a b" 'c "d"'  "#;
-        assert_eq!(request(line), Ok(TxnOperation::Put(put("a b", "c \"d\""))));
-        assert_eq!(request("put -- -k -v"), Ok(TxnOperation::Put(put("-k", "-v"))));
-        assert_eq!(request("put k \"\""), Ok(TxnOperation::Put(put("k", ""))));
+        assert_eq!(request(line).ok(), Some(TxnOperation::Put(put("a b", "c \"d\""))));
+        assert_eq!(request("put -- -k -v").ok(), Some(TxnOperation::Put(put("-k", "-v"))));
+        assert_eq!(request("put k \"\"").ok(), Some(TxnOperation::Put(put("k", ""))));
         let previous = PutRequest { prev_kv: true, ..put("k", "v") };
-        assert_eq!(request("put --prev-kv k v"), Ok(TxnOperation::Put(previous)));
+        assert_eq!(request("put --prev-kv k v").ok(), Some(TxnOperation::Put(previous)));
 
         let get = RangeRequest::new(KeyRange::single("k"));
-        assert_eq!(request("get k"), Ok(TxnOperation::Range(get)));
+        assert_eq!(request("get k").ok(), Some(TxnOperation::Range(get)));
         let sort = Some(Sort { target: SortTarget::Value, order: SortOrder::Descending });
         let get =
             RangeRequest { limit: 3, keys_only: true, sort, ..RangeRequest::new(KeyRange::all()) };
         let line = "get \"\" --prefix --limit 3 --keys-only --sort-by VALUE --order DESCEND";
-        assert_eq!(request(line), Ok(TxnOperation::Range(get)));
+        assert_eq!(request(line).ok(), Some(TxnOperation::Range(get)));
 
         let range = KeyRange::between("a", "b");
         let delete = DeleteRangeRequest { range, prev_kv: true };
-        assert_eq!(request("del a b --prev-kv"), Ok(TxnOperation::DeleteRange(delete)));
+        assert_eq!(request("del a b --prev-kv").ok(), Some(TxnOperation::DeleteRange(delete)));
     }
 
     #[test]
@@ -330,7 +321,7 @@ mod tests {
             ("put k 'v", "not closed"),
         ];
         for (line, what) in table {
-            let error = request(line).expect_err(line);
+            let error = request(line).expect_err(line).to_string();
             assert!(error.contains(what) && !error.contains('\n'), "{line}: {error}");
         }
     }

@@ -41,7 +41,9 @@ impl Request for MemberChange {
         let mut request = self.request;
         if request.may_be_ambiguous() {
             let members = Members.send(client, timeout).await?;
-            request.resolve(&members).map_err(|reason| Failure::Refused { reason })?;
+            request
+                .resolve(&members)
+                .map_err(|error| Failure::Refused { reason: error.to_string() })?;
         }
         let request = by_id(client, request).await;
         let send = |store: Store, context| {

@@ -17,6 +17,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tarpc::client::RpcError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,7 +33,7 @@ use crate::client::retry::backoff;
 use crate::entropy;
 use crate::rpc::api::{WatchRequest, WatchResponse};
 use crate::rpc::transport::call_context;
-use crate::types::{CreateWatch, WatchEnd, WatchId, WatchUpdate};
+use crate::types::{CreateWatch, RequestError, WatchEnd, WatchId, WatchUpdate};
 
 /// How long a node holds a poll open before it responds with no updates.
 const POLL_WAIT: Duration = Duration::from_millis(1_500);
@@ -93,8 +94,19 @@ struct Progress {
 
 /// Why a call failed.
 struct CallFailure {
-    reason: String,
+    error: CallError,
     timed_out: bool,
+}
+
+/// The cause of a failed call.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error(transparent)]
+    Refused(RequestError),
+    #[error(transparent)]
+    Lost(RpcError),
+    #[error("no response within {0:?}")]
+    NoResponse(Duration),
 }
 
 /// A call in flight.
@@ -146,14 +158,14 @@ impl WatchStream {
                     search.found();
                     match self.serve(&connection).await {
                         Ok(()) => return,
-                        Err(reason) => reason,
+                        Err(error) => error.to_string(),
                     }
                 }
                 Err(error) => {
-                    if let Some(failure) = search.failed(self.endpoint, error.refusal) {
+                    if let Some(failure) = search.failed(self.endpoint, error.refusal()) {
                         self.give_up(&failure);
                     }
-                    error.reason
+                    error.to_string()
                 }
             };
             self.endpoint = self.client.inner.pool.fail_over(self.endpoint);
@@ -168,7 +180,7 @@ impl WatchStream {
     }
 
     /// Serves the watches over one connection, until there is none left or the connection fails.
-    async fn serve(&mut self, connection: &Connection) -> Result<(), String> {
+    async fn serve(&mut self, connection: &Connection) -> Result<(), CallError> {
         let client = self.client.clone();
         let (mut changing, mut polling): (Option<PendingCall>, Option<PendingCall>) = (None, None);
         loop {
@@ -212,12 +224,12 @@ impl WatchStream {
     fn check_response(
         &mut self,
         response: Result<WatchResponse, CallFailure>,
-    ) -> Result<WatchResponse, String> {
-        response.map_err(|CallFailure { reason, timed_out }| {
+    ) -> Result<WatchResponse, CallError> {
+        response.map_err(|CallFailure { error, timed_out }| {
             if timed_out {
                 self.call_timeout = CALL_TIMEOUT_MAX;
             }
-            reason
+            error
         })
     }
 
@@ -435,14 +447,14 @@ fn call(connection: &Connection, request: WatchRequest, call_timeout: Duration) 
     let store = connection.calls().clone();
     Box::pin(async move {
         let sent = Instant::now();
-        let reason =
+        let error =
             match timeout(call_timeout, store.watch(call_context(call_timeout), request)).await {
                 Ok(Ok(Ok(response))) => return Ok(response),
-                Ok(Ok(Err(refusal))) => refusal.to_string(),
-                Ok(Err(error)) => error.to_string(),
-                Err(_elapsed) => format!("no response within {call_timeout:?}"),
+                Ok(Ok(Err(refusal))) => CallError::Refused(refusal),
+                Ok(Err(error)) => CallError::Lost(error),
+                Err(_elapsed) => CallError::NoResponse(call_timeout),
             };
-        Err(CallFailure { reason, timed_out: sent.elapsed() >= call_timeout })
+        Err(CallFailure { error, timed_out: sent.elapsed() >= call_timeout })
     })
 }
 

@@ -1,5 +1,7 @@
 //! Checks etcd's data against Chainfire's limits before anything is written.
 
+use bytes::Bytes;
+
 use std::collections::BTreeMap;
 
 use super::read::Accounts;
@@ -8,7 +10,9 @@ use crate::machine::RequestRules;
 use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_PER_USER_MAX, USERS_MAX};
 use crate::types::import::KeyChange;
 use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
-use crate::types::{AccessOperation, GrantLeaseRequest, LeaseId, Operation, PutRequest};
+use crate::types::{
+    AccessOperation, GrantLeaseRequest, LeaseId, Operation, OperationError, PutRequest,
+};
 
 /// The maximum number of a key's bytes that a message shows.
 const SHOWN_BYTES_MAX: usize = 200;
@@ -17,29 +21,48 @@ const SHOWN_BYTES_MAX: usize = 200;
 /// overhead.
 const EXACT_BYTES_MAX: usize = REQUEST_BYTES_CEILING - 128;
 
+/// A pair that cannot be stored.
+#[derive(Debug, thiserror::Error)]
+#[error("key {}: {reason}", shown(key))]
+pub struct UnfitPair {
+    key: Bytes,
+    reason: Misfit,
+}
+
+/// What is wrong with a pair.
+#[derive(Debug, thiserror::Error)]
+enum Misfit {
+    #[error("its lease {0} does not exist in etcd")]
+    NoLease(LeaseId),
+    #[error("the key has {0} bytes; 1 to {KEY_BYTES_MAX} are allowed")]
+    KeyLength(usize),
+    #[error("key and value have {0} bytes; at most {EXACT_BYTES_MAX} are allowed")]
+    TooLarge(usize),
+    #[error(transparent)]
+    Invalid(OperationError),
+    #[error("this user may not write it; use --prefix, or another user")]
+    NotPermitted,
+}
+
 /// Checks a pair for an exact import.
-pub fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> Result<(), String> {
+pub fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> Result<(), UnfitPair> {
     if pair.lease != 0 && !leases.contains_key(&pair.lease) {
-        return Err(format!(
-            "key {}: its lease {} does not exist in etcd",
-            shown(&pair.key),
-            pair.lease
-        ));
+        return Err(UnfitPair { key: pair.key.clone(), reason: Misfit::NoLease(pair.lease) });
     }
     sizes(pair)
 }
 
 /// Checks the sizes of a key and its value.
-pub(super) fn sizes(pair: &KeyChange) -> Result<(), String> {
+pub(super) fn sizes(pair: &KeyChange) -> Result<(), UnfitPair> {
     let (key_bytes, bytes) = (pair.key.len(), pair.key.len() + pair.value.len());
     let reason = if !(1..=KEY_BYTES_MAX).contains(&key_bytes) {
-        format!("the key has {key_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
+        Misfit::KeyLength(key_bytes)
     } else if bytes > EXACT_BYTES_MAX {
-        format!("key and value have {bytes} bytes; at most {EXACT_BYTES_MAX} are allowed")
+        Misfit::TooLarge(bytes)
     } else {
         return Ok(());
     };
-    Err(format!("key {}: {reason}", shown(&pair.key)))
+    Err(UnfitPair { key: pair.key.clone(), reason })
 }
 
 /// Checks a pair for an ordinary put by a user with these grants. `None` means that the grants are
@@ -48,20 +71,20 @@ pub fn plain_pair(
     pair: &KeyChange,
     rules: RequestRules,
     grants: Option<&Grants>,
-) -> Result<(), String> {
+) -> Result<(), UnfitPair> {
     let KeyChange { key, value, .. } = pair.clone();
     let put = Operation::Put(PutRequest { key, value, ..PutRequest::default() });
     let grant = Operation::GrantLease(GrantLeaseRequest { id: pair.lease, ttl_seconds: 0 });
     let reason = if let Err(refusal) = rules.validate(&put) {
-        refusal.to_string()
+        Misfit::Invalid(refusal)
     } else if let (true, Err(refusal)) = (pair.lease != 0, rules.validate(&grant)) {
-        refusal.to_string()
+        Misfit::Invalid(refusal)
     } else if grants.is_some_and(|grants| grants.check(Action::Operation(&put)).is_err()) {
-        "this user may not write it; use --prefix, or another user".to_owned()
+        Misfit::NotPermitted
     } else {
         return Ok(());
     };
-    Err(format!("key {}: {reason}", shown(&pair.key)))
+    Err(UnfitPair { key: pair.key.clone(), reason })
 }
 
 /// Returns the minimum space that a pair takes in a store, which holds its key twice and adds

@@ -27,6 +27,7 @@ use super::survey::Survey;
 use crate::entropy;
 use crate::etcd::database::convert::{ConvertError, Converted, Converter};
 use crate::failpoint::crash_point;
+use crate::rpc::peer::takeover::ExchangeError;
 use crate::runtime::blocking;
 use crate::types::takeover::{
     Answer, Checkpoint, ElectionStep, LogEnd, Offer, Query, Rank, Report,
@@ -41,7 +42,22 @@ const QUERY_ATTEMPTS: usize = 3;
 /// How long a member whose report has arrived may take to answer its first query.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-const UNEXPECTED: &str = "its answer does not match the query";
+/// Why another member's log cannot be converted here.
+#[derive(Debug, thiserror::Error)]
+enum UnusableLog {
+    #[error("it does not answer queries")]
+    NoAnswer,
+    #[error("its answer does not match the query")]
+    Unexpected,
+    #[error("this member's WAL lacks its last committed entry")]
+    NoAnchor,
+    #[error("this member is not a voter in it")]
+    NotAVoter,
+    #[error(transparent)]
+    Exchange(#[from] ExchangeError),
+    #[error("{}", reason_of(.0))]
+    Convert(#[from] ConvertError),
+}
 
 pub(super) struct Conversion<'a> {
     pub(super) member: &'a Member<'a>,
@@ -68,7 +84,7 @@ impl Conversion<'_> {
                 break error;
             }
         };
-        self.participant.shared.send_modify(|it| it.verdict = Some(Err(error.to_string())));
+        self.participant.shared.send_modify(|it| it.verdict = Some(Err(Arc::new(error))));
     }
 
     /// Converts one log. Returns `Ok` if the result is of no use, so that another attempt is needed.
@@ -79,7 +95,7 @@ impl Conversion<'_> {
         self.wait_for(has_log_to_convert).await?;
         let best = shared.borrow().candidates.iter().copied().max().unwrap_or(own);
         let started = Instant::now();
-        let decline = |reason: String| {
+        let decline = |reason: UnusableLog| {
             if !self.cancel.is_cancelled() {
                 tracing::info!(
                     "takeover: cannot use the log of member {:x}: {reason}",
@@ -166,7 +182,7 @@ impl Conversion<'_> {
     }
 
     /// Asks the member with this log whether it has the entries after `index`.
-    async fn open(&self, rank: Rank, index: u64) -> Result<RemoteLog, String> {
+    async fn open(&self, rank: Rank, index: u64) -> Result<RemoteLog, UnusableLog> {
         let wal = &self.participant.etcd.wal;
         let address_in = |shared: &Shared| {
             shared.peers.iter().find_map(|(address, state)| {
@@ -176,16 +192,16 @@ impl Conversion<'_> {
         // Giving up on this log would add a whole conversion to the pause.
         let _ = timeout(FIRST_ANSWER_TIMEOUT, self.wait_for(|it| address_in(it).is_some())).await;
         let address = address_in(&self.participant.shared.borrow());
-        let address = address.ok_or("it does not answer queries")?;
-        let from = wal.anchor(index).ok_or("this member's WAL lacks its last committed entry")?;
+        let address = address.ok_or(UnusableLog::NoAnswer)?;
+        let from = wal.anchor(index).ok_or(UnusableLog::NoAnchor)?;
         let Answer::Log(checkpoint, mut end) =
             self.ask(&address, Query::Log { log: rank, from }).await?
         else {
-            return Err(UNEXPECTED.to_owned());
+            return Err(UnusableLog::Unexpected);
         };
         // The source is the first node, and must be able to lead.
         let own = end.members.iter().position(|it| it.id == wal.member_id && !it.is_learner);
-        end.members.swap(0, own.ok_or("this member is not a voter in it")?);
+        end.members.swap(0, own.ok_or(UnusableLog::NotAVoter)?);
         Ok(RemoteLog { rank, address, checkpoint, end })
     }
 
@@ -194,34 +210,34 @@ impl Conversion<'_> {
         &self,
         mut converter: Box<Converter>,
         log: RemoteLog,
-    ) -> Result<Converted, String> {
+    ) -> Result<Converted, UnusableLog> {
         let RemoteLog { rank, address, checkpoint, end } = log;
         loop {
             let after = converter.etcd_index();
             let page = match self.ask(&address, Query::Requests { log: rank, after }).await? {
                 Answer::Requests(page) if page.through > after || after == rank.last.index => page,
-                _ => return Err(UNEXPECTED.to_owned()),
+                _ => return Err(UnusableLog::Unexpected),
             };
             let extended = blocking(move || {
                 crash_point("takeover.fetched");
                 converter.extend(page, &checkpoint).map(|()| converter)
             });
-            converter = extended.await.map_err(reason_of)?;
+            converter = extended.await?;
             if converter.etcd_index() == rank.last.index {
                 let key = self.member.key.clone();
-                return blocking(move || converter.finish(&end, &key)).await.map_err(reason_of);
+                return blocking(move || converter.finish(&end, &key)).await.map_err(Into::into);
             }
         }
     }
 
-    async fn ask(&self, address: &str, query: Query) -> Result<Answer, String> {
+    async fn ask(&self, address: &str, query: Query) -> Result<Answer, UnusableLog> {
         let mut attempt = 1;
         loop {
             let asked = Box::pin(ask(&self.member.status, self.survey, address, query));
             match self.cancel.run_until_cancelled(asked).await {
                 Some(Err(_)) if attempt < QUERY_ATTEMPTS => attempt += 1,
-                Some(answer) => return answer,
-                None => return Err(ConvertError::Cancelled.to_string()),
+                Some(answer) => return Ok(answer?),
+                None => return Err(ConvertError::Cancelled.into()),
             }
         }
     }
@@ -236,8 +252,8 @@ fn has_log_to_convert(shared: &Shared) -> bool {
     }
 }
 
-/// Describes why another member's log cannot be converted here. The operator need not act on it.
-fn reason_of(error: ConvertError) -> String {
+/// Describes an error without its advice, because the operator need not act on it.
+fn reason_of(error: &ConvertError) -> String {
     match error {
         ConvertError::Entry { index, reason } => {
             format!("entry {index} cannot be applied: {reason}")

@@ -3,8 +3,8 @@
 
 use futures_util::future::join_all;
 
-use super::forks::check_invitation;
-use super::queries::{Standing, connect, standing};
+use super::forks::{Fork, check_invitation};
+use super::queries::{QueryError, Standing, connect, standing};
 use super::routes::{Router, Routes, Upstream, is_generated};
 use super::survey::Survey;
 use crate::config::{NodeConfig, TlsSection};
@@ -12,7 +12,7 @@ use crate::etcd::database::read::{Member, MemberDirectory};
 use crate::net::{ListenError, Listener, TlsClient};
 use crate::node::StartError;
 use crate::node::tls::Certificates;
-use crate::rpc::peer::takeover::ReportExchange;
+use crate::rpc::peer::takeover::{ExchangeError, ReportExchange};
 use crate::storage::names::ETCD_MEMBER;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::takeover::Report;
@@ -42,6 +42,21 @@ pub struct Findings {
     /// Which clients would not be served while this member waits, and why.
     pub unserved: Vec<String>,
     pub problems: Vec<String>,
+}
+
+/// What another member's answer shows to be in the way of a start.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    #[error("{REMOVED}")]
+    Removed,
+    #[error("{address} has changed over, and does not expect this member")]
+    NotAwaited { address: String },
+    #[error(transparent)]
+    Fork(#[from] Fork),
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    Exchange(#[from] ExchangeError),
 }
 
 impl Forecast {
@@ -77,7 +92,7 @@ impl Forecast {
     }
 
     /// If the cluster has changed over and awaits this member, returns whether the member would join.
-    pub async fn invitation(&self) -> Option<Result<(), String>> {
+    pub async fn invitation(&self) -> Option<Result<(), Fork>> {
         let (invitation, _) = self.survey().invitation().await?;
         let etcd = super::source::open(&self.config, &self.config.data_dir.join(ETCD_MEMBER));
         Some(etcd.map_or(Ok(()), |etcd| check_invitation(&invitation, &etcd)))
@@ -99,7 +114,7 @@ impl Forecast {
         let (mut findings, mut upstreams) = (Findings::default(), Vec::new());
         for (answer, member) in answers.await.into_iter().zip(members) {
             let (runs, listeners) = answer.unwrap_or_else(|problem| {
-                findings.problems.push(problem);
+                findings.problems.push(problem.to_string());
                 (Runs::Nothing, Vec::new())
             });
             findings.members.push((member.clone(), runs));
@@ -116,7 +131,7 @@ impl Forecast {
         &self,
         etcd: &MemberDirectory,
         member: &Member,
-    ) -> Result<(Runs, Vec<Upstream>), String> {
+    ) -> Result<(Runs, Vec<Upstream>), Obstacle> {
         let url = member.peer_urls().first().map_or("", String::as_str);
         let (address, tls) = (address_of(url).unwrap_or_default(), self.tls.as_ref());
         let (cluster, own) = (etcd.wal.cluster_id, etcd.wal.member_id);
@@ -124,7 +139,7 @@ impl Forecast {
             Ok(None) => {
                 let standing = standing(&address, tls.filter(|_| !is_plain(url)), cluster, own);
                 let Standing::Listed(members) = Box::pin(standing).await? else {
-                    return Err(REMOVED.to_owned());
+                    return Err(Obstacle::Removed);
                 };
                 let listed = members.iter().filter(|it| it.id == member.id);
                 return Ok((
@@ -133,19 +148,17 @@ impl Forecast {
                 ));
             }
             Ok(Some(it)) if super::status::cluster_of(&it).is_some_and(|id| id != cluster) => {
-                return Err(format!("{address} belongs to another cluster"));
+                return Err(QueryError::OtherCluster { address }.into());
             }
             Ok(Some(Report::Serving(it))) => {
                 check_invitation(&it, etcd)?;
                 if !it.awaited.contains_key(&own) {
-                    return Err(format!(
-                        "{address} has changed over, and does not expect this member"
-                    ));
+                    return Err(Obstacle::NotAwaited { address });
                 }
                 Runs::Chainfire
             }
             Ok(Some(_)) => Runs::Chainfire,
-            Err(reason) if connect(&address, None).await.is_ok() => return Err(reason),
+            Err(reason) if connect(&address, None).await.is_ok() => return Err(reason.into()),
             Err(_) => Runs::Nothing,
         };
         Ok((runs, Vec::new()))

@@ -16,26 +16,33 @@ use crate::rpc::peer::takeover::ReportExchange;
 use crate::storage::StorageError;
 use crate::types::takeover::{Invitation, Report};
 
+/// etcd has committed entries after the changeover at `index`.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "etcd had a quorum again after the cluster changed over at entry {index}, so each may have \
+     writes that the other lacks. To keep etcd's writes, undo the fence on every host that runs \
+     Chainfire. To keep Chainfire's, move this data directory aside and {}",
+    if *is_awaited { "start again" } else { "put back the one that this member had under Chainfire" }
+)]
+pub struct Fork {
+    index: u64,
+    is_awaited: bool,
+}
+
 /// Refuses an invitation that would discard entries which etcd has committed. The elected log has
 /// every entry that was committed before the changeover.
 pub(super) fn check_invitation(
     invitation: &Invitation,
     etcd: &MemberDirectory,
-) -> Result<(), String> {
+) -> Result<(), Fork> {
     let Some(changeover) = invitation.changeover.filter(|it| etcd.last_committed() > Some(*it))
     else {
         return Ok(());
     };
-    let rejoin = match invitation.awaited.contains_key(&etcd.wal.member_id) {
-        true => "start again",
-        false => "put back the one that this member had under Chainfire",
-    };
-    Err(format!(
-        "etcd had a quorum again after the cluster changed over at entry {}, so each may have \
-         writes that the other lacks. To keep etcd's writes, undo the fence on every host that runs \
-         Chainfire. To keep Chainfire's, move this data directory aside and {rejoin}",
-        changeover.index
-    ))
+    Err(Fork {
+        index: changeover.index,
+        is_awaited: invitation.awaited.contains_key(&etcd.wal.member_id),
+    })
 }
 
 /// Refuses a start if a member that the cluster still awaits serves a store of its own.

@@ -115,7 +115,7 @@ pub(super) async fn run(
     let key = load_key(config)?;
     let participant = Arc::new(OnceLock::<Arc<Participant>>::new());
     let opened = Arc::clone(&participant);
-    let respond = move |query| opened.get().ok_or("it is reading etcd's log")?.answer(query);
+    let respond = move |query| participant::reply(opened.get().map(Arc::as_ref), query);
     let exchange =
         ReportExchange::new(Some(&key), mode.trusts_network).with_responder(Arc::new(respond));
     let listeners = Listeners::bind(config, certificates, tasks).await?;
@@ -257,7 +257,7 @@ impl Member<'_> {
             let shared = states.borrow_and_update().clone();
             let situation = Situation {
                 own: shared.own,
-                is_verified: shared.verdict == Some(Ok(())),
+                is_verified: matches!(shared.verdict, Some(Ok(()))),
                 limit_bytes,
                 electors,
                 states: shared.peers.values().flatten().cloned().collect(),
@@ -321,7 +321,7 @@ impl Member<'_> {
     /// near, and they are better off in the accept queue.
     fn may_proxy(&self, situation: &Situation) -> bool {
         let (status, own) = (self.status.borrow(), &situation.own.elector);
-        let running = status.peers.values().filter(|it| it.report == Some(Ok(None))).count();
+        let running = status.peers.values().filter(|it| it.runs_etcd()).count();
         let is_majority = own.voter_sets.iter().all(|set| 2 * running > set.len());
         status.is_proxy() && situation.candidates().is_empty()
             || own.step == ElectionStep::Waiting && is_majority

@@ -12,8 +12,9 @@ use tokio::time::sleep;
 use super::source::source_of;
 use super::status::Status;
 use super::survey::Survey;
-use crate::etcd::database::convert::{Converted, checkpoint_of, page_of};
+use crate::etcd::database::convert::{ConvertError, Converted, checkpoint_of, page_of};
 use crate::etcd::database::read::MemberDirectory;
+use crate::rpc::peer::takeover::{ExchangeError, Reply};
 use crate::types::takeover::{Answer, ElectionStep, Elector, MemberState, Query, Rank, Report};
 
 /// The polling interval while the changeover may be near, and the interval at other times.
@@ -32,11 +33,24 @@ pub(super) struct Shared {
     /// The summary of the state that this member offers.
     pub(super) converted: Option<Converted>,
     /// Whether this member's own data can be converted, once that is known.
-    pub(super) verdict: Option<Result<(), String>>,
+    pub(super) verdict: Option<Result<(), Arc<ConvertError>>>,
     /// The logs that may win.
     pub(super) candidates: Vec<Rank>,
     /// The state of each member that was polled, if it has one, by peer address.
     pub(super) peers: BTreeMap<String, Option<MemberState>>,
+}
+
+/// Why this member does not answer a query. The message appears in the other member's log.
+#[derive(Debug, thiserror::Error)]
+enum Declined {
+    #[error("it is reading etcd's log")]
+    Opening,
+    #[error("it has run etcd again")]
+    OtherLog,
+    #[error("its WAL does not continue from entry {index}")]
+    Discontinued { index: u64 },
+    #[error(transparent)]
+    Unreadable(#[from] ConvertError),
 }
 
 impl Participant {
@@ -68,23 +82,22 @@ impl Participant {
         });
     }
 
-    /// Answers another member. Blocks.
-    pub(super) fn answer(&self, query: Query) -> Result<Answer, String> {
+    fn answer(&self, query: Query) -> Result<Answer, Declined> {
         let etcd = &self.etcd;
         let answer = match query {
             Query::State => Ok(Answer::State(self.shared.borrow().own.clone())),
             Query::Log { log, .. } | Query::Requests { log, .. } if log != self.rank() => {
-                return Err("it has run etcd again".to_owned());
+                return Err(Declined::OtherLog);
             }
             Query::Log { from, .. } if etcd.wal.anchor(from.id.index) != Some(from) => {
-                return Err(format!("its WAL does not continue from entry {}", from.id.index));
+                return Err(Declined::Discontinued { index: from.id.index });
             }
             Query::Log { .. } => {
                 checkpoint_of(etcd).map(|checkpoint| Answer::Log(checkpoint, source_of(etcd).end()))
             }
             Query::Requests { after, .. } => page_of(etcd, after).map(Answer::Requests),
         };
-        answer.map_err(|error| error.to_string())
+        Ok(answer?)
     }
 
     /// Keeps the states of the replaced members up to date.
@@ -122,13 +135,21 @@ impl Participant {
     }
 }
 
+/// Answers another member, once this one has opened etcd's files. Blocks.
+pub(super) fn reply(participant: Option<&Participant>, query: Query) -> Reply {
+    match participant.ok_or(Declined::Opening).and_then(|it| it.answer(query)) {
+        Ok(answer) => Reply::Answered(answer),
+        Err(declined) => Reply::Declined { reason: declined.to_string() },
+    }
+}
+
 /// Sends a query to the member with this peer address.
 pub(super) async fn ask(
     status: &watch::Sender<Status>,
     survey: &Survey<'_>,
     address: &str,
     query: Query,
-) -> Result<Answer, String> {
+) -> Result<Answer, ExchangeError> {
     let is_plain = status.borrow().peers.get(address).is_some_and(|it| it.is_plain);
     survey.exchange.query(address, is_plain, survey.tls, query).await
 }

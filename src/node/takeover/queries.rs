@@ -13,8 +13,9 @@ use tonic::{Code, Status};
 
 use crate::etcd::ETCD_VERSION;
 use crate::etcd::database::read::Member;
+use crate::etcd::failure::Failure;
 use crate::net::{Stream, TlsClient};
-use crate::rpc::transport::open;
+use crate::rpc::transport::{ConnectError, open};
 
 /// How long etcd may take to accept a connection, and to respond.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,9 +34,40 @@ pub(super) enum Standing {
     Removed,
 }
 
-pub(super) async fn connect(address: &str, tls: Option<&TlsClient>) -> Result<Stream, String> {
+/// Why a request to etcd failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QueryError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("{address} does not respond")]
+    NotAccepting { address: String },
+    #[error("etcd does not respond")]
+    Silent,
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+    #[error(transparent)]
+    Body(Box<dyn std::error::Error + Send + Sync>),
+    #[error("etcd serves no gRPC there")]
+    NoGrpc,
+    #[error("{address} belongs to another cluster")]
+    OtherCluster { address: String },
+    #[error("{address} does not list its members")]
+    NoMembers { address: String },
+    #[error("{address} does not know this member yet")]
+    Behind { address: String },
+    #[error("{address} refuses a read: {}", status.message())]
+    ReadRefused { address: String, status: Status },
+    #[error("{address} answers /health with {status}")]
+    Unhealthy { address: String, status: StatusCode },
+    #[error("{}", .0.message())]
+    Login(Status),
+}
+
+pub(super) async fn connect(address: &str, tls: Option<&TlsClient>) -> Result<Stream, QueryError> {
     let opened = timeout(QUERY_TIMEOUT, open(address, tls, None, QUERY_TIMEOUT)).await;
-    opened.map_err(|_| format!("{address} does not respond"))?.map_err(|error| error.to_string())
+    Ok(opened.map_err(|_| QueryError::NotAccepting { address: address.to_owned() })??)
 }
 
 /// Asks the etcd with this peer address about a member of a cluster.
@@ -44,14 +76,14 @@ pub(super) async fn standing(
     tls: Option<&TlsClient>,
     cluster: u64,
     member: u64,
-) -> Result<Standing, String> {
+) -> Result<Standing, QueryError> {
     let cluster = format!("{cluster:x}");
     let listed = get(connect(address, tls).await?, address, Request::get("/members")).await?;
     if listed.headers().get(CLUSTER_ID).is_none_or(|id| *id != cluster) {
-        return Err(format!("{address} belongs to another cluster"));
+        return Err(QueryError::OtherCluster { address: address.to_owned() });
     }
     let members: Vec<Member> = serde_json::from_slice(listed.body())
-        .map_err(|_| format!("{address} does not list its members"))?;
+        .map_err(|_| QueryError::NoMembers { address: address.to_owned() })?;
     if members.iter().any(|it| it.id == member) {
         return Ok(Standing::Listed(members));
     }
@@ -62,34 +94,37 @@ pub(super) async fn standing(
         .header("x-server-version", ETCD_VERSION);
     match get(connect(address, tls).await?, address, request).await?.status() {
         StatusCode::GONE => Ok(Standing::Removed),
-        _ => Err(format!("{address} does not know this member yet")),
+        _ => Err(QueryError::Behind { address: address.to_owned() }),
     }
 }
 
 /// Checks that a gRPC client is served. etcd confirms its quorum before it looks for a user, so a
 /// refusal of the caller counts.
-pub(super) async fn read(stream: Stream, address: &str) -> Result<(), String> {
+pub(super) async fn read(stream: Stream, address: &str) -> Result<(), QueryError> {
     let status = call(stream, "KV/Range", RANGE).await?;
     match status.code() {
         Code::Ok | Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated => Ok(()),
-        _ => Err(format!("{address} refuses a read: {}", status.message())),
+        _ => Err(QueryError::ReadRefused { address: address.to_owned(), status }),
     }
 }
 
 /// Checks that an HTTP client is served.
-pub(super) async fn health(stream: Stream, address: &str) -> Result<(), String> {
+pub(super) async fn health(stream: Stream, address: &str) -> Result<(), QueryError> {
     let status = get(stream, address, Request::get("/health?exclude=NOSPACE")).await?.status();
-    status.is_success().then_some(()).ok_or(format!("{address} answers /health with {status}"))
+    status
+        .is_success()
+        .then_some(())
+        .ok_or(QueryError::Unhealthy { address: address.to_owned(), status })
 }
 
 /// Returns whether etcd says that its authentication is disabled. Unlike `AuthStatus`, a login
 /// without a name adds nothing to etcd's WAL.
-pub(super) async fn is_open(stream: Stream) -> Result<bool, String> {
+pub(super) async fn is_open(stream: Stream) -> Result<bool, QueryError> {
     let status = call(stream, "Auth/Authenticate", EMPTY).await?;
     match status.code() {
         Code::InvalidArgument => Ok(false),
-        _ if status.message() == "etcdserver: authentication is not enabled" => Ok(true),
-        _ => Err(status.message().to_owned()),
+        _ if Failure::NOT_ENABLED.is(&status) => Ok(true),
+        _ => Err(QueryError::Login(status)),
     }
 }
 
@@ -97,46 +132,42 @@ async fn get(
     stream: Stream,
     address: &str,
     request: request::Builder,
-) -> Result<Response<Bytes>, String> {
+) -> Result<Response<Bytes>, QueryError> {
     let request = request.header("host", address.trim_start_matches("unix:"));
-    let request = request.body(Full::<Bytes>::default()).map_err(text)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
+    let request = request.body(Full::<Bytes>::default())?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     Box::pin(receive(sender.send_request(request), connection)).await
 }
 
-async fn call(stream: Stream, method: &str, frame: &'static [u8]) -> Result<Status, String> {
+async fn call(stream: Stream, method: &str, frame: &'static [u8]) -> Result<Status, QueryError> {
     let scheme = if matches!(stream, Stream::Tls(_)) { "https" } else { "http" };
     let request = Request::post(format!("{scheme}://localhost/etcdserverpb.{method}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .header("hasleader", "true")
-        .body(Full::new(Bytes::from_static(frame)))
-        .map_err(text)?;
+        .body(Full::new(Bytes::from_static(frame)))?;
     let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-    let (mut sender, connection) = Box::pin(handshake).await.map_err(text)?;
+    let (mut sender, connection) = Box::pin(handshake).await?;
     let response = Box::pin(receive(sender.send_request(request), connection)).await?;
-    Status::from_header_map(response.headers()).ok_or("etcd serves no gRPC there".to_owned())
+    Status::from_header_map(response.headers()).ok_or(QueryError::NoGrpc)
 }
 
 /// Drives a connection until its response is complete. Trailers are added to the headers.
 async fn receive(
     response: impl Future<Output = hyper::Result<Response<Incoming>>>,
     connection: impl Future<Output = hyper::Result<()>>,
-) -> Result<Response<Bytes>, String> {
+) -> Result<Response<Bytes>, QueryError> {
     let complete = async {
-        let (mut head, body) = response.await.map_err(text)?.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(text)?;
+        let (mut head, body) = response.await?.into_parts();
+        let body =
+            Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(QueryError::Body)?;
         head.headers.extend(body.trailers().cloned().unwrap_or_default());
         Ok(Response::from_parts(head, body.to_bytes()))
     };
     tokio::select! {
         complete = timeout(QUERY_TIMEOUT, complete) => {
-            complete.map_err(|_| "etcd does not respond".to_owned())?
+            complete.map_err(|_| QueryError::Silent)?
         }
-        Err(error) = connection => Err(text(error)),
+        Err(error) = connection => Err(error.into()),
     }
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
 }

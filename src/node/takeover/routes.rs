@@ -13,10 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::queries::{self, QUERY_TIMEOUT, connect};
+use super::queries::{self, QUERY_TIMEOUT, QueryError, connect};
 use crate::config::{NodeConfig, TlsSection};
 use crate::etcd::database::read::Member;
 use crate::net::tls::{EtcdPeerFiles, IdentityFiles, TlsServer, is_for_host_of, system_ca};
@@ -26,8 +27,18 @@ use crate::node::tls::Certificates;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::tls_policy::TlsPolicy;
 
-const AUTH_ENABLED: &str =
-    "authentication is enabled, so this member's certificate must not stand in for theirs";
+/// Why clients cannot be forwarded.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum NoRoute {
+    #[error("no running voter advertises a suitable client URL")]
+    NoUpstream,
+    #[error("no CA in the flags has signed the certificate of {address}")]
+    Unverified { address: String },
+    #[error("authentication is enabled, so this member's certificate must not stand in for theirs")]
+    AuthEnabled,
+    #[error(transparent)]
+    Query(Arc<QueryError>),
+}
 
 /// The clients of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +52,7 @@ pub(super) struct Clients {
 #[derive(Clone, Default)]
 pub(super) struct Routes {
     /// The route of each kind of client, or why there is none. Empty before the first search.
-    pub(super) found: BTreeMap<Clients, Result<Route, String>>,
+    pub(super) found: BTreeMap<Clients, Result<Route, NoRoute>>,
     pub(super) upstreams: Vec<Upstream>,
 }
 
@@ -83,6 +94,12 @@ pub(super) struct Router {
     may_add_tls: bool,
 }
 
+impl From<QueryError> for NoRoute {
+    fn from(error: QueryError) -> Self {
+        Self::Query(Arc::new(error))
+    }
+}
+
 impl Clients {
     pub(super) fn at(config: &NodeConfig, port: u16, has_tls: bool) -> Self {
         let is_http = config.etcd_mode.iter().any(|mode| mode.http_ports.contains(&port));
@@ -99,11 +116,11 @@ impl fmt::Display for Clients {
 
 impl Routes {
     /// Authentication may have been enabled between two probes. What one has found applies to all.
-    fn new(mut found: BTreeMap<Clients, Result<Route, String>>, upstreams: Vec<Upstream>) -> Self {
-        if found.values().any(|route| route.as_ref().is_err_and(|reason| reason == AUTH_ENABLED)) {
+    fn new(mut found: BTreeMap<Clients, Result<Route, NoRoute>>, upstreams: Vec<Upstream>) -> Self {
+        if found.values().any(|route| matches!(route, Err(NoRoute::AuthEnabled))) {
             for route in found.values_mut() {
                 if route.as_ref().is_ok_and(Route::lends_certificate) {
-                    *route = Err(AUTH_ENABLED.to_owned());
+                    *route = Err(NoRoute::AuthEnabled);
                 }
             }
         }
@@ -143,11 +160,16 @@ impl Route {
     }
 
     /// Connects to etcd for a client.
-    pub(super) async fn open(&self, is_http2: bool) -> Result<Stream, String> {
+    pub(super) async fn open(&self, is_http2: bool) -> Result<Stream, QueryError> {
         self.dial(&self.address, !self.is_direct, is_http2).await
     }
 
-    async fn dial(&self, address: &str, with_tls: bool, is_http2: bool) -> Result<Stream, String> {
+    async fn dial(
+        &self,
+        address: &str,
+        with_tls: bool,
+        is_http2: bool,
+    ) -> Result<Stream, QueryError> {
         let protocols: &[&str] = if is_http2 { &["h2"] } else { &["http/1.1"] };
         let dialer = self.dialer.clone().filter(|_| with_tls);
         connect(address, dialer.map(|it| it.tls.with_protocols(protocols)).as_ref()).await
@@ -205,7 +227,7 @@ impl Router {
         }
     }
 
-    async fn first_working(&self, clients: Clients, routes: Vec<Route>) -> Result<Route, String> {
+    async fn first_working(&self, clients: Clients, routes: Vec<Route>) -> Result<Route, NoRoute> {
         let (mut failure, mut silent) = (None, Vec::new());
         for route in routes {
             let (address, started) = (route.address.clone(), Instant::now());
@@ -219,20 +241,17 @@ impl Router {
             // Other certificates would not help, and the last result stands until this search ends.
             silent.extend((started.elapsed() >= QUERY_TIMEOUT).then_some(address));
         }
-        Err(failure.unwrap_or("no running voter advertises a suitable client URL".to_owned()))
+        Err(failure.unwrap_or(NoRoute::NoUpstream))
     }
 
-    async fn probe(&self, clients: Clients, mut route: Route) -> Result<Route, String> {
+    async fn probe(&self, clients: Clients, mut route: Route) -> Result<Route, NoRoute> {
         let stream = route.dial(&route.address, true, clients.http_port.is_none()).await?;
         let certificate = stream.peer_certificate().unwrap_or_default();
         if clients.has_tls && !self.names.iter().all(|name| is_for_host_of(name, certificate)) {
             (route.is_direct, route.server) = (false, self.server.clone());
         }
         if !route.is_direct && route.dialer.as_ref().is_some_and(|it| !it.verifies) {
-            return Err(format!(
-                "no CA in the flags has signed the certificate of {}",
-                route.address
-            ));
+            return Err(NoRoute::Unverified { address: route.address });
         }
         match clients.http_port {
             None => queries::read(stream, &route.address).await?,
@@ -242,7 +261,7 @@ impl Router {
         if route.lends_certificate()
             && !queries::is_open(route.dial(address, *has_tls, true).await?).await?
         {
-            return Err(AUTH_ENABLED.to_owned());
+            return Err(NoRoute::AuthEnabled);
         }
         Ok(route)
     }
@@ -310,9 +329,10 @@ mod tests {
 
     #[test]
     fn no_route_lends_the_certificate_once_any_probe_has_found_authentication() {
-        for (reason, may_lend) in [(AUTH_ENABLED, false), ("etcd does not respond", true)] {
+        for (reason, may_lend) in [(NoRoute::AuthEnabled, false), (QueryError::Silent.into(), true)]
+        {
             let clients = [1, 2, 3].map(|port| Clients { http_port: Some(port), has_tls: true });
-            let probed = [Ok(route(false)), Ok(route(true)), Err(reason.to_owned())];
+            let probed = [Ok(route(false)), Ok(route(true)), Err(reason)];
             let routes = Routes::new(clients.into_iter().zip(probed).collect(), Vec::new());
             assert_eq!(clients.map(|it| routes.found[&it].is_ok()), [may_lend, true, false]);
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,7 +13,7 @@ use super::routes::Routes;
 use crate::config::NodeConfig;
 use crate::etcd::database::read::MemberDirectory;
 use crate::net::TlsClient;
-use crate::rpc::peer::takeover::ReportExchange;
+use crate::rpc::peer::takeover::{ExchangeError, ReportExchange};
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::takeover::{ElectionStep, Elector, Invitation, Report};
 
@@ -34,7 +35,13 @@ pub(super) struct Peer {
     id: u64,
     pub(super) is_plain: bool,
     /// `None` until the member has been polled.
-    pub(super) report: Option<Result<Option<Report>, String>>,
+    pub(super) report: Option<Result<Option<Report>, Arc<ExchangeError>>>,
+}
+
+impl Peer {
+    pub(super) fn runs_etcd(&self) -> bool {
+        matches!(self.report, Some(Ok(None)))
+    }
 }
 
 impl Status {
@@ -59,7 +66,7 @@ impl Status {
 
     /// Returns whether this member waits while another still runs etcd.
     pub(super) fn is_proxy(&self) -> bool {
-        is_waiting(&self.own) && self.peers.values().any(|peer| peer.report == Some(Ok(None)))
+        is_waiting(&self.own) && self.peers.values().any(Peer::runs_etcd)
     }
 
     /// Returns whether this member waits, and etcd serves the clients of each of its listeners.
@@ -77,8 +84,7 @@ impl Status {
 
     fn has_etcd_quorum(&self) -> bool {
         let Report::Electing(_, own) = &self.own else { return false };
-        let runs_etcd =
-            |id: &&u64| self.peers.values().any(|it| it.id == **id && it.report == Some(Ok(None)));
+        let runs_etcd = |id: &&u64| self.peers.values().any(|it| it.id == **id && it.runs_etcd());
         self.is_proxy()
             && own.voter_sets.iter().all(|set| 2 * set.iter().filter(runs_etcd).count() > set.len())
     }
@@ -99,7 +105,7 @@ impl Status {
 
     /// Returns the peer address and ID of each member that runs etcd, and whether it has no TLS.
     pub(super) fn etcd_peers(&self) -> Vec<(String, u64, bool)> {
-        let running = self.peers.iter().filter(|(_, it)| it.report == Some(Ok(None)));
+        let running = self.peers.iter().filter(|(_, it)| it.runs_etcd());
         running.map(|(address, it)| (address.clone(), it.id, it.is_plain)).collect()
     }
 }
@@ -146,7 +152,7 @@ pub(super) async fn poll(
         status.borrow().peers.iter().map(|(address, it)| (address.clone(), it.is_plain)).collect();
     let polls = peers.into_iter().map(|(address, is_plain)| async move {
         loop {
-            let report = exchange.ask(&address, is_plain, tls).await;
+            let report = exchange.ask(&address, is_plain, tls).await.map_err(Arc::new);
             let is_idle =
                 is_waiting(&status.borrow().own) && report.iter().flatten().all(is_waiting);
             status.send_modify(|status| {

@@ -11,7 +11,7 @@ use super::status::peers_of;
 use crate::config::NodeConfig;
 use crate::etcd::database::read::MemberDirectory;
 use crate::net::TlsClient;
-use crate::rpc::peer::takeover::ReportExchange;
+use crate::rpc::peer::takeover::{ExchangeError, ReportExchange};
 use crate::types::takeover::{Invitation, Report};
 
 /// How often a member without files asks whether the cluster has changed over.
@@ -68,7 +68,7 @@ impl Survey<'_> {
     }
 
     /// Returns the report of a member, or `None` if it runs etcd.
-    pub(super) async fn ask(&self, address: &String) -> Result<Option<Report>, String> {
+    pub(super) async fn ask(&self, address: &String) -> Result<Option<Report>, ExchangeError> {
         let is_plain = self.config.etcd_mode.iter().any(|it| it.plain_peers.contains(address));
         self.exchange.ask(address, is_plain, self.tls).await
     }

@@ -23,12 +23,36 @@ use crate::rpc::transport::{
 };
 use crate::runtime::Tasks;
 use crate::types::command_format::COMMAND_FORMAT_5;
-use crate::types::{NodeId, StoreRegistry};
+use crate::types::{ClusterId, NodeId, StoreRegistry};
 
 /// The delay between the connection attempts to successive addresses of a peer.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(50);
 /// TCP, TLS and the handshake take four round trips; the fifth is a margin.
 const CONNECT_ROUND_TRIPS: u32 = 5;
+
+/// Why there is no connection to a peer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DialError {
+    #[error("no address is known")]
+    NoAddress,
+    #[error("{}", reason_of(.0))]
+    Connect(#[from] ConnectError),
+    #[error("{}", Refusal::OutdatedPeer)]
+    OutdatedPeer,
+    #[error(
+        "node {found} of cluster {cluster} is at this address, not node {target}; check the \
+         members' addresses"
+    )]
+    OtherNode { target: NodeId, found: NodeId, cluster: ClusterId },
+    #[error("node {0} is running on a copied or restored data directory; stop it")]
+    StaleStart(NodeId),
+    #[error("node {0} restarted with another data directory; remove it and add it as a new node")]
+    OtherIncarnation(NodeId),
+    #[error("the connection attempt timed out")]
+    TimedOut,
+    #[error("the attempt to connect was abandoned")]
+    Abandoned,
+}
 
 /// The process that responds at a member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +152,7 @@ impl PeerDialer {
         target: NodeId,
         addresses: &[String],
         lane: Lane,
-    ) -> Result<Link, String> {
+    ) -> Result<Link, DialError> {
         let attempt = |(rank, address): (u32, &String)| {
             let address = address.clone();
             async move {
@@ -139,7 +163,7 @@ impl PeerDialer {
             }
         };
         let mut attempts: FuturesUnordered<_> = (0..).zip(addresses).map(attempt).collect();
-        let mut failure = "no address is known".to_owned();
+        let mut failure = DialError::NoAddress;
         while let Some((rank, outcome)) = attempts.next().await {
             match outcome {
                 Ok(link) => return Ok(link),
@@ -198,12 +222,15 @@ impl PeerDialer {
         CONNECT_TIMEOUT.max(self.round_trip_max * CONNECT_ROUND_TRIPS)
     }
 
-    async fn connect_at(&self, target: NodeId, address: &str, lane: Lane) -> Result<Link, String> {
+    async fn connect_at(
+        &self,
+        target: NodeId,
+        address: &str,
+        lane: Lane,
+    ) -> Result<Link, DialError> {
         let dialed = self.greet(target, address, lane).await;
-        let (stream, remote, authenticator) = dialed.map_err(|error| {
-            self.note_not_recognised(&error);
-            reason_of(&error)
-        })?;
+        let (stream, remote, authenticator) =
+            dialed.inspect_err(|error| self.note_not_recognised(error))?;
         let remote = self.verify(target, &remote)?;
         let stream = stream.counted(self.observer.traffic(target));
         let frames = AuthenticatedFrames::new(stream, authenticator, frame_limits(lane));
@@ -215,16 +242,16 @@ impl PeerDialer {
         let superseded = self.incarnations.superseded(remote);
         self.tasks.run_request("peer-connection", async move {
             let ended = tokio::select! {
-                ended = dispatch => ended.map_err(|error| error.to_string()),
-                () = superseded => Err("superseded by another process with the same data directory".to_owned()),
+                ended = dispatch => ended.err().map(|error| error.to_string()),
+                () = superseded => Some("superseded by another process with the same data directory".to_owned()),
             };
-            if let Err(error) = ended {
+            if let Some(error) = ended {
                 tracing::debug!(target, lane = lane.name(), %error, "a connection to a peer was closed");
             }
             closing.send_replace(true);
         });
         if Box::pin(self.is_outdated(&new.client)).await {
-            return Err(Refusal::OutdatedPeer.to_string());
+            return Err(DialError::OutdatedPeer);
         }
         Ok(Link { client: new.client, closed, liveness: Arc::new(Liveness::new()) })
     }
@@ -254,25 +281,20 @@ impl PeerDialer {
     }
 
     /// Checks that the node that accepted the connection is the intended one.
-    fn verify(&self, target: NodeId, remote: &Identity) -> Result<Caller, String> {
+    fn verify(&self, target: NodeId, remote: &Identity) -> Result<Caller, DialError> {
         if (remote.cluster_id, remote.node_id) != (self.identity.cluster_id, target) {
-            return Err(format!(
-                "node {} of cluster {} is at this address, not node {target}; check the members' \
-                 addresses",
-                remote.node_id, remote.cluster_id
-            ));
+            return Err(DialError::OtherNode {
+                target,
+                found: remote.node_id,
+                cluster: remote.cluster_id,
+            });
         }
         let Identity { incarnation, claim, .. } = *remote;
         let remote = Caller { node_id: target, incarnation, claim };
         match self.incarnations.recognise(&remote) {
             Ok(()) => Ok(remote),
-            Err(Refusal::StaleStart { .. }) => Err(format!(
-                "node {target} is running on a copied or restored data directory; stop it"
-            )),
-            Err(_) => Err(format!(
-                "node {target} restarted with another data directory; remove it and add it as a \
-                 new node"
-            )),
+            Err(Refusal::StaleStart { .. }) => Err(DialError::StaleStart(target)),
+            Err(_) => Err(DialError::OtherIncarnation(target)),
         }
     }
 }

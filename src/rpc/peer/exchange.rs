@@ -89,7 +89,8 @@ impl PeerConnection {
         let Some(_permit) = self.link.acquire_permit(deadline).await else {
             return Err(unreachable("too many calls are in flight"));
         };
-        let link = self.link.link(deadline).await.map_err(|reason| unreachable(&reason))?;
+        let link =
+            self.link.link(deadline).await.map_err(|error| unreachable(&error.to_string()))?;
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Err(unreachable("the connection attempt timed out"));

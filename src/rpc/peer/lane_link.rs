@@ -20,17 +20,17 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Lane;
 use super::backoff::Backoff;
-use super::dialer::{Link, PeerDialer, in_flight_max};
+use super::dialer::{DialError, Link, PeerDialer, in_flight_max};
 use super::round_trip::RoundTrip;
 use crate::entropy;
 use crate::sync::{Mutex, MutexGuard};
 use crate::types::NodeId;
 
 /// The result of a connection attempt. It is `None` while the attempt is in progress.
-type Attempt = watch::Receiver<Option<Result<Link, Arc<str>>>>;
+type Attempt = watch::Receiver<Option<Result<Link, Arc<DialError>>>>;
 
 enum State {
-    Disconnected { backoff: Backoff, not_before: Instant, reason: Option<Arc<str>> },
+    Disconnected { backoff: Backoff, not_before: Instant, reason: Option<Arc<DialError>> },
     Dialing(Attempt),
     Connected(Link),
 }
@@ -94,21 +94,21 @@ impl LaneLink {
     }
 
     /// Returns the open connection, after connecting if necessary, or the reason why there is none.
-    pub(super) async fn link(self: &Arc<Self>, deadline: Instant) -> Result<Link, Arc<str>> {
+    pub(super) async fn link(self: &Arc<Self>, deadline: Instant) -> Result<Link, Arc<DialError>> {
         let mut attempt = match self.link_or_attempt()? {
             Ok(link) => return Ok(link),
             Err(attempt) => attempt,
         };
         let ended = timeout_at(deadline, attempt.wait_for(Option::is_some)).await;
         match ended {
-            Err(_elapsed) => Err("the connection attempt timed out".into()),
-            Ok(Err(_dropped)) => Err("the attempt to connect was abandoned".into()),
+            Err(_elapsed) => Err(DialError::TimedOut.into()),
+            Ok(Err(_dropped)) => Err(DialError::Abandoned.into()),
             Ok(Ok(outcome)) => outcome.clone().expect("waited for an outcome"),
         }
     }
 
     /// Returns the connection or the attempt in progress, without waiting. Fails during a backoff.
-    fn link_or_attempt(self: &Arc<Self>) -> Result<Result<Link, Attempt>, Arc<str>> {
+    fn link_or_attempt(self: &Arc<Self>) -> Result<Result<Link, Attempt>, Arc<DialError>> {
         let mut state = self.state.lock();
         let (backoff, last) = match &*state {
             State::Connected(link) if !link.is_closed() => return Ok(Ok(link.clone())),
@@ -131,12 +131,12 @@ impl LaneLink {
     }
 
     /// Begins a connection attempt in its own task, so that it continues when the caller gives up.
-    fn dial(self: &Arc<Self>, backoff: Backoff, last: Option<Arc<str>>) -> Attempt {
+    fn dial(self: &Arc<Self>, backoff: Backoff, last: Option<Arc<DialError>>) -> Attempt {
         let (outcome, attempt) = watch::channel(None);
         let this = Arc::clone(self);
         self.dialer.tasks.run_request("peer-dial", async move {
             let dialed = this.dialer.connect(this.target, &this.addresses, this.lane).await;
-            let result = dialed.map_err(Arc::from);
+            let result = dialed.map_err(Arc::new);
             let state = this.settle(&result, backoff, last.as_deref());
             *this.state.lock() = state;
             outcome.send_replace(Some(result));
@@ -147,9 +147,9 @@ impl LaneLink {
     /// Returns the state after an attempt, and logs a change.
     fn settle(
         &self,
-        result: &Result<Link, Arc<str>>,
+        result: &Result<Link, Arc<DialError>>,
         mut backoff: Backoff,
-        last: Option<&str>,
+        last: Option<&DialError>,
     ) -> State {
         let (peer, address, lane) = (self.target, self.addresses.join(", "), self.lane.name());
         match result {
@@ -160,7 +160,8 @@ impl LaneLink {
                 State::Connected(link.clone())
             }
             Err(reason) => {
-                if last != Some(reason) {
+                // The same line is not logged twice in a row.
+                if last.map(DialError::to_string) != Some(reason.to_string()) {
                     tracing::warn!(peer, address, lane, %reason, "peer is unreachable");
                 }
                 let not_before = Instant::now() + backoff.after_failure(entropy::draw());

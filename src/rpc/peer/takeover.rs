@@ -17,15 +17,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::auth::ClusterKey;
 use crate::entropy;
 use crate::net::{Stream, TlsClient};
-use crate::rpc::transport::open;
+use crate::rpc::transport::{ConnectError, open};
 use crate::runtime::blocking;
 use crate::types::takeover::{Answer, Query, Report};
 
@@ -48,7 +48,32 @@ pub struct ReportExchange {
 }
 
 /// Answers a query, or says why not. It may block.
-pub type Responder = Arc<dyn Fn(Query) -> Result<Answer, String> + Send + Sync>;
+pub type Responder = Arc<dyn Fn(Query) -> Reply + Send + Sync>;
+
+/// The response to a query, as it is sent.
+#[derive(Serialize, Deserialize)]
+pub enum Reply {
+    Answered(Answer),
+    /// The reason is only for the other member's log.
+    Declined {
+        reason: String,
+    },
+}
+
+/// Why a member gave no report or answer.
+#[derive(Debug, thiserror::Error)]
+pub enum ExchangeError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("{address} does not respond")]
+    Silent { address: String },
+    #[error("{address} is stopping, or does not trust this member")]
+    Untrusting { address: String },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{reason}")]
+    Declined { reason: String },
+}
 
 /// A kind of frame. Each has its own key, so that none can be passed off as another.
 struct Frame {
@@ -102,16 +127,17 @@ impl ReportExchange {
         address: &str,
         is_plain: bool,
         tls: Option<&TlsClient>,
-    ) -> Result<Option<Report>, String> {
+    ) -> Result<Option<Report>, ExchangeError> {
         let query = async {
             let tls = tls.filter(|_| self.needs_certificate || !is_plain);
-            let mut stream =
-                open(address, tls, None, QUERY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let mut stream = open(address, tls, None, QUERY_TIMEOUT).await?;
             self.exchange(&mut stream)
                 .await
-                .map_err(|_| format!("{address} is stopping, or does not trust this member"))
+                .map_err(|_| ExchangeError::Untrusting { address: address.to_owned() })
         };
-        timeout(QUERY_TIMEOUT, query).await.map_err(|_| format!("{address} does not respond"))?
+        timeout(QUERY_TIMEOUT, query)
+            .await
+            .map_err(|_| ExchangeError::Silent { address: address.to_owned() })?
     }
 
     /// Sends a query to a member that has reported that it no longer runs etcd.
@@ -121,7 +147,7 @@ impl ReportExchange {
         is_plain: bool,
         tls: Option<&TlsClient>,
         query: Query,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, ExchangeError> {
         let (tls, nonce) =
             (tls.filter(|_| self.needs_certificate || !is_plain), entropy::draw::<[u8; 32]>());
         let asked = async {
@@ -130,10 +156,13 @@ impl ReportExchange {
             let frame = self.seal(&QUERY_FRAME, &nonce, &query)?;
             stream.write_all(&[&QUERY[..], &nonce, &frame].concat()).await?;
             stream.flush().await?;
-            self.receive::<Result<Answer, String>>(&mut stream, &ANSWER_FRAME, &nonce).await
+            self.receive::<Reply>(&mut stream, &ANSWER_FRAME, &nonce).await
         };
         let answer = timeout(QUERY_TIMEOUT, asked).await;
-        answer.map_err(|_| format!("{address} does not respond"))?.map_err(|it| it.to_string())?
+        match answer.map_err(|_| ExchangeError::Silent { address: address.to_owned() })?? {
+            Reply::Answered(answer) => Ok(answer),
+            Reply::Declined { reason } => Err(ExchangeError::Declined { reason }),
+        }
     }
 
     fn seal(&self, frame: &Frame, nonce: &[u8], message: &impl Serialize) -> io::Result<Vec<u8>> {
@@ -189,5 +218,16 @@ impl ReportExchange {
     /// The result compares in constant time.
     fn mac(&self, nonce: &[u8], body: &[u8]) -> blake3::Hash {
         blake3::Hasher::new_keyed(&self.key).update(nonce).update(body).finalize()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_has_the_bytes_of_the_result_that_release_0_5_sends() {
+        let declined = Reply::Declined { reason: "no".to_owned() };
+        assert_eq!(postcard::to_stdvec(&declined), postcard::to_stdvec(&Err::<Answer, _>("no")));
     }
 }

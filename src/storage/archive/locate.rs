@@ -12,7 +12,10 @@ impl Bucket {
     /// Makes requests ride out minutes of errors. `report` receives messages about that.
     pub fn patient(mut self, report: fn(&str)) -> Result<Self, ArchiveError> {
         if let Some(bucket) = self.origin.strip_prefix("s3://") {
-            let failed = |reason| ArchiveError::Unavailable { url: self.url(&self.prefix), reason };
+            let failed = |error: s3::SetupError| ArchiveError::Unavailable {
+                url: self.url(&self.prefix),
+                reason: error.to_string(),
+            };
             self.objects = Arc::new(s3::open_with(bucket, Some(report)).map_err(failed)?);
         }
         Ok(self)

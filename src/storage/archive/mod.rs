@@ -15,6 +15,7 @@
 
 mod catalog;
 mod claim;
+mod error;
 #[cfg(not(simulation))]
 mod locate;
 mod name;
@@ -36,6 +37,7 @@ use serde::de::DeserializeOwned;
 
 pub use catalog::{Catalog, Chain};
 pub use claim::Claim;
+pub use error::{ArchiveError, Damage};
 pub use name::{LogName, Name};
 pub use object::{LogObject, Manifest, TimelineMark};
 pub use restore::{Recovered, Target};
@@ -45,41 +47,12 @@ use crate::auth::ClusterKey;
 use crate::config::ArchiveUrl;
 use crate::runtime::blocking;
 use crate::types::StoreId;
-use crate::types::archive::Point;
 
 /// An object is closed when it has this many bytes.
 pub const OBJECT_BYTES: usize = 4 << 20;
 
 /// No valid object is larger than this.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
-
-/// Advice for the operator, keyed by a fragment of the library's message. The library does not
-/// expose S3's error codes.
-const ADVICE: [(&str, &str); 8] = [
-    (
-        "InvalidObjectState",
-        "it is in cold storage such as Glacier; restore the archive's objects from there first",
-    ),
-    ("<Code>KMS.", "check the bucket's KMS key"),
-    ("NoSuchBucket", "the bucket does not exist"),
-    ("RequestTimeTooSkewed", "check this machine's clock"),
-    ("403 Forbidden", "access was denied; check the AWS credentials and their permissions"),
-    ("AuthorizationHeaderMalformed", "check AWS_REGION"),
-    ("redirect", "check AWS_REGION"),
-    ("HTTP error", "the server cannot be reached; check the network and AWS_ENDPOINT_URL"),
-];
-
-#[derive(Debug, thiserror::Error)]
-pub enum ArchiveError {
-    #[error("{url}: {reason}")]
-    Unavailable { url: String, reason: String },
-    #[error("{url}: {reason}")]
-    Damaged { url: String, reason: String },
-    #[error("{reason}; {}", nearest.map_or("no earlier point can be restored".to_owned(), |it| format!("the nearest restorable point is {it}")))]
-    Unreachable { reason: String, nearest: Option<Point> },
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-}
 
 /// The location that an archive URL names. Each store has its own archive in it.
 #[derive(Clone)]
@@ -130,13 +103,6 @@ pub fn check_usable(url: &ArchiveUrl) -> Result<(), StorageError> {
     ))
 }
 
-impl ArchiveError {
-    /// Returns whether an object is sealed, and no key was given.
-    pub fn lacks_key(&self) -> bool {
-        matches!(self, Self::Damaged { reason, .. } if reason == object::NO_KEY)
-    }
-}
-
 impl Bucket {
     /// Reads the environment, and sends no request.
     pub fn open(url: &ArchiveUrl) -> Result<Self, ArchiveError> {
@@ -145,7 +111,7 @@ impl Bucket {
         let (origin, prefix) =
             url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
         let objects: Arc<dyn ObjectStore> = match origin.strip_prefix("s3://") {
-            Some(bucket) => Arc::new(s3::open(bucket).map_err(failed)?),
+            Some(bucket) => Arc::new(s3::open(bucket).map_err(|error| failed(error.to_string()))?),
             None => Arc::new(LocalFileSystem::new().with_fsync(true)),
         };
         let directory = (origin == "file://").then(|| prefix.into());
@@ -202,9 +168,8 @@ impl Bucket {
             // The message may include the server's whole response.
             let details: String =
                 error.to_string().replace(char::is_control, " ").chars().take(600).collect();
-            let advice = ADVICE.iter().find(|(sign, _)| details.contains(sign));
-            let reason =
-                advice.map_or(details.clone(), |(_, advice)| format!("{advice} ({details})"));
+            let advice = s3::advice(&error);
+            let reason = advice.map_or(details.clone(), |advice| format!("{advice} ({details})"));
             ArchiveError::Unavailable { url: self.url(path), reason }
         }
     }
@@ -276,10 +241,10 @@ impl Archive {
         let path = self.path(name);
         let bytes = match self.bucket.objects.get(&path).await {
             Err(object_store::Error::NotFound { .. }) => {
-                return Err(self.damaged(name, "it is missing"));
+                return Err(self.damaged(name, Damage::Missing));
             }
             Ok(found) if found.meta.size > OBJECT_BYTES_MAX as u64 => {
-                return Err(self.damaged(name, "it is too large"));
+                return Err(self.damaged(name, Damage::TooLarge));
             }
             Ok(found) => found.bytes().await,
             Err(error) => Err(error),
@@ -336,7 +301,7 @@ impl Archive {
         name.to_string().split('/').fold(self.bucket.prefix.clone(), |path, part| path.join(part))
     }
 
-    fn damaged(&self, name: Name, reason: impl ToString) -> ArchiveError {
-        ArchiveError::Damaged { url: self.url_of(name), reason: reason.to_string() }
+    fn damaged(&self, name: Name, reason: impl Into<Damage>) -> ArchiveError {
+        ArchiveError::Damaged { url: self.url_of(name), reason: reason.into() }
     }
 }

@@ -7,7 +7,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Name, OBJECT_BYTES_MAX};
+use super::{Damage, Name, OBJECT_BYTES_MAX};
 use crate::auth::ClusterKey;
 use crate::auth::sealed_file::MAGIC as SEALED;
 use crate::entropy;
@@ -18,8 +18,6 @@ use crate::types::{LogEntry, StateHash, StoreId};
 
 const MAGIC: &[u8; 8] = b"chfrarch";
 const VERSION: u8 = 1;
-
-pub(super) const NO_KEY: &str = "it is sealed; give its cluster's key file with --cluster-key";
 
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
@@ -66,10 +64,10 @@ pub(super) fn decode<T: DeserializeOwned>(
     name: Name,
     bytes: &[u8],
     key: Option<&ClusterKey>,
-) -> Result<(T, bool), String> {
+) -> Result<(T, bool), Damage> {
     let ((of, called, contents), is_sealed) = decode_any(bytes, key)?;
     if (of, &called) != (store, &name.to_string()) {
-        return Err(format!("it is a copy of another object, {of}/{}", called.escape_debug()));
+        return Err(Damage::Misplaced { store: of, name: called });
     }
     Ok((contents, is_sealed))
 }
@@ -78,17 +76,16 @@ pub(super) fn decode<T: DeserializeOwned>(
 pub(super) fn decode_any<T: DeserializeOwned>(
     bytes: &[u8],
     key: Option<&ClusterKey>,
-) -> Result<((StoreId, String, T), bool), String> {
-    const DAMAGED: &str = "it is truncated or damaged";
+) -> Result<((StoreId, String, T), bool), Damage> {
     let (is_sealed, mut opened) = (bytes.starts_with(SEALED), Vec::new());
     if is_sealed {
-        let key = key.ok_or(NO_KEY)?;
-        key.open_file(bytes, &mut opened).map_err(|error| error.to_string())?;
+        let key = key.ok_or(Damage::NoKey)?;
+        key.open_file(bytes, &mut opened)?;
     }
     let plain = if is_sealed { &opened[..] } else { bytes };
     let (length, packed) =
-        plain.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(DAMAGED)?;
+        plain.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(Damage::Malformed)?;
     let length = (u32::from_le_bytes(*length) as usize).min(OBJECT_BYTES_MAX);
-    let body = lz4_flex::decompress(packed, length).map_err(|_| DAMAGED)?;
-    Ok((envelope::unseal(VERSION, &body).map_err(|error| error.to_string())?, is_sealed))
+    let body = lz4_flex::decompress(packed, length).map_err(|_| Damage::Malformed)?;
+    Ok((envelope::unseal(VERSION, &body)?, is_sealed))
 }

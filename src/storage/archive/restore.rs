@@ -16,8 +16,7 @@ use openraft::storage::RaftStateMachine;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
-use super::object::NO_KEY;
-use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Manifest, Name};
+use super::{Archive, ArchiveError, Catalog, Damage, LogName, LogObject, Manifest, Name};
 use crate::consensus::entry_to_openraft;
 use crate::storage::snapshot::{SnapshotReader, encode_head};
 use crate::storage::state::HistoryPins;
@@ -37,8 +36,6 @@ const REMOVAL_INTERVAL_BYTES: usize = 4 << 20;
 
 /// A replay outruns the disk, so its memory soon reaches this limit. It is lower than a node's.
 const FLUSH_BYTES: usize = 4 << 20;
-
-const PAST_THE_END: &str = "the target is past the end of the archive";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -79,13 +76,6 @@ impl Target {
     }
 }
 
-impl ArchiveError {
-    /// Returns whether the target was refused only because the archive ends before it.
-    pub fn is_past_the_end(&self) -> bool {
-        matches!(self, Self::Unreachable { reason, .. } if reason.starts_with(PAST_THE_END))
-    }
-}
-
 impl Archive {
     /// Rebuilds the state in a new directory inside `scratch`.
     pub async fn recover(
@@ -121,7 +111,7 @@ impl Archive {
     /// Adds to the error what can be restored without the snapshot `failed`. A wrong cluster key
     /// looks like corruption, so an earlier snapshot is suggested only if it can be read.
     async fn with_earlier_snapshot(&self, error: ArchiveError, failed: Point) -> ArchiveError {
-        if !matches!(&error, ArchiveError::Damaged { reason, .. } if reason != NO_KEY) {
+        if !matches!(&error, ArchiveError::Damaged { .. }) || error.lacks_key() {
             return error;
         }
         let Ok(mut others) = self.catalog().await else { return error };
@@ -173,14 +163,12 @@ impl Archive {
         catalog: &Catalog,
         target: Target,
     ) -> Result<(Point, Vec<LogName>), ArchiveError> {
-        let refused = |reason: String| {
+        let nearest = || {
             let ends =
                 catalog.chains().into_iter().flat_map(|chain| [chain.range.from, chain.range.to]);
-            ArchiveError::Unreachable {
-                reason,
-                nearest: ends.min_by_key(|it| target.offset(*it).abs()),
-            }
+            ends.min_by_key(|it| target.offset(*it).abs())
         };
+        let refused = |reason| ArchiveError::Unreachable { reason, nearest: nearest() };
         let base = catalog.snapshots.iter().take_while(|it| target.offset(**it) <= 0).last();
         let base = *base.ok_or_else(|| {
             refused(format!(
@@ -209,11 +197,7 @@ impl Archive {
                 self.url_of(Name::Log(*next))
             ))),
             None if target == Target::End => Ok((base, logs)),
-            None => Err(refused(format!(
-                "{PAST_THE_END} {} (omit --to-time and --to-revision \
-                 to restore the latest point)",
-                self.url()
-            ))),
+            None => Err(ArchiveError::PastTheEnd { url: self.url(), nearest: nearest() }),
         }
     }
 
@@ -226,9 +210,7 @@ impl Archive {
         let downloads = names.map(move |name| async move { (name, self.download(name).await) });
         let decode = move |(name, bytes): (Name, Result<_, ArchiveError>)| async move {
             match self.decode(name, bytes?).await? {
-                (_, false) if must_be_sealed => {
-                    Err(self.damaged(name, "it is not sealed, but its snapshot is"))
-                }
+                (_, false) if must_be_sealed => Err(self.damaged(name, Damage::NotSealed)),
                 (contents, _) => Ok(contents),
             }
         };
@@ -259,7 +241,7 @@ impl Archive {
                 object.entries.iter().map(|entry| entry.log_id.index).eq(name.first..=name.last);
             is_complete
                 .then_some((name, object))
-                .ok_or_else(|| self.damaged(Name::Log(name), "it lacks entries"))
+                .ok_or_else(|| self.damaged(Name::Log(name), Damage::LacksEntries))
         });
         checked.boxed()
     }
@@ -356,10 +338,7 @@ impl Recovered {
                     _ => self.apply_up_to(&mut pending, mark.point.index).await?,
                 }
                 if self.state.hash_at(mark.point.index) != Some(mark.hash) {
-                    return Err(archive.damaged(
-                        Name::Log(name),
-                        "replaying it does not reproduce the cluster's state hash",
-                    ));
+                    return Err(archive.damaged(Name::Log(name), Damage::OtherHash));
                 }
                 self.point = mark.point;
             }

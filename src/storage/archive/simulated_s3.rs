@@ -7,6 +7,14 @@ use object_store::ObjectStore;
 /// The object store that every bucket name resolves to.
 pub static STORE: OnceLock<Arc<dyn ObjectStore>> = OnceLock::new();
 
-pub(super) fn open(_bucket: &str) -> Result<Arc<dyn ObjectStore>, String> {
-    STORE.get().cloned().ok_or_else(|| "the simulation has no store".to_owned())
+#[derive(Debug, thiserror::Error)]
+#[error("the simulation has no store")]
+pub(super) struct NoStore;
+
+pub(super) fn open(_bucket: &str) -> Result<Arc<dyn ObjectStore>, NoStore> {
+    STORE.get().cloned().ok_or(NoStore)
+}
+
+pub(super) fn advice(_error: &object_store::Error) -> Option<&'static str> {
+    None
 }

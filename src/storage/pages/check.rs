@@ -23,7 +23,7 @@ use crate::storage::names::DATABASE;
 
 /// Receives the table, key and value of each record in key order, and returns what is wrong with
 /// it.
-pub(crate) type RecordVisitor<'a> = dyn FnMut(&str, &[u8], &[u8]) -> Result<(), String> + 'a;
+pub(crate) type RecordVisitor<'a> = dyn FnMut(&str, &[u8], &[u8]) -> Result<(), PageError> + 'a;
 
 /// The name of the tree of free pages, in errors.
 const FREE: &str = "of free pages";
@@ -73,15 +73,15 @@ impl PageFile {
         let mut used = PageSet::new(self.pages());
         let free = self.free_pages(&mut used)?;
         for (name, tree) in self.tables(&mut used)? {
-            Walk::new(self, &mut used).tree(&name, &tree, &mut |_, node| {
-                let outcome = match node.data {
-                    Data::Inline { bytes, is_tree: false } => visit(&name, node.key, bytes),
-                    Data::Overflow { page, length } => {
-                        visit(&name, node.key, &self.overflow_value(page, length)?)
-                    }
-                    Data::Inline { .. } | Data::Child(_) => Err("a record is a tree".to_owned()),
-                };
-                outcome.map_err(|reason| PageError::Record { name: name.clone(), reason })
+            Walk::new(self, &mut used).tree(&name, &tree, &mut |_, node| match node.data {
+                Data::Inline { bytes, is_tree: false } => visit(&name, node.key, bytes),
+                Data::Overflow { page, length } => {
+                    visit(&name, node.key, &self.overflow_value(page, length)?)
+                }
+                Data::Inline { .. } | Data::Child(_) => Err(PageError::Record {
+                    name: name.clone(),
+                    reason: "a record is a tree".to_owned(),
+                }),
             })?;
         }
         check_free(&free, &used)

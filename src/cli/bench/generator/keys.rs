@@ -6,6 +6,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 
+use super::error::PlanError;
+
 /// The prefix of every key.
 pub(crate) const PREFIX: &str = "bench/";
 
@@ -24,12 +26,10 @@ pub(crate) struct KeySpace {
 impl KeySpace {
     /// Returns `count` keys of `key_bytes` bytes each. Fails if that length is too short for
     /// distinct keys.
-    pub(crate) fn new(count: u64, key_bytes: usize) -> Result<Self, String> {
+    pub(crate) fn new(count: u64, key_bytes: usize) -> Result<Self, PlanError> {
         let needed = PREFIX.len() + (count - 1).to_string().len();
         if key_bytes < needed {
-            return Err(format!(
-                "{count} keys need {needed} bytes each; give --key-size {needed} or more"
-            ));
+            return Err(PlanError::KeysTooShort { count, needed });
         }
         Ok(Self { prefix: PREFIX, count, digits: key_bytes - PREFIX.len() })
     }
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_length_too_short_for_distinct_keys_is_rejected() {
         assert_eq!(KeySpace::new(10, 7).expect("just enough").key(9), "bench/9");
-        let error = KeySpace::new(11, 7).expect_err("two digits");
+        let error = KeySpace::new(11, 7).expect_err("two digits").to_string();
         assert!(error.contains("--key-size 8"), "{error}");
     }
 }

@@ -12,6 +12,7 @@
 //! `ZooKeeper`, so it imports nothing from the rest of the crate.
 
 pub(crate) mod driver;
+mod error;
 pub(crate) mod keys;
 mod leases;
 pub(crate) mod plan;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
+use super::error::PlanError;
 use super::keys::{KEY_BYTES_DEFAULT, KeySpace};
 
 /// Chainfire's limits, which hold for every store so that all get the same load. The native
@@ -145,14 +146,14 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Builds the plan, with the validation that clap cannot do.
-    pub(crate) fn from_arguments(arguments: BenchArguments) -> Result<Self, String> {
+    pub(crate) fn from_arguments(arguments: BenchArguments) -> Result<Self, PlanError> {
         let until = match (arguments.total, arguments.seconds) {
             (Some(total), _) => Until::Operations(total),
             (None, Some(_)) if arguments.workload == Workload::Load => {
-                return Err("bench load takes --total, the number of keys, not --seconds".into());
+                return Err(PlanError::LoadWithSeconds);
             }
             (None, None) if arguments.workload == Workload::Load => {
-                return Err("bench load needs the number of keys; give --total".into());
+                return Err(PlanError::LoadWithoutTotal);
             }
             (None, seconds) => Until::Time(Duration::from_secs(seconds.unwrap_or(SECONDS_DEFAULT))),
         };
@@ -160,7 +161,7 @@ impl Plan {
             (Workload::Load, Until::Operations(total)) => total,
             _ => arguments.key_space,
         };
-        let to_usize = |size: u64| usize::try_from(size).map_err(|error| error.to_string());
+        let to_usize = |size: u64| usize::try_from(size).map_err(PlanError::TooLarge);
         let keys = KeySpace::new(count, to_usize(arguments.key_size)?)?;
         Ok(Self {
             workload: arguments.workload,
@@ -206,10 +207,10 @@ mod tests {
         bench: BenchArguments,
     }
 
-    fn plan(line: &str) -> Result<Plan, String> {
+    fn plan(line: &str) -> Result<Plan, Box<dyn std::error::Error>> {
         let words = std::iter::once("bench").chain(line.split_whitespace());
-        let line = CommandLine::try_parse_from(words).map_err(|error| error.to_string())?;
-        Plan::from_arguments(line.bench)
+        let line = CommandLine::try_parse_from(words)?;
+        Ok(Plan::from_arguments(line.bench)?)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use yaml_rust2::parser::Parser;
 use yaml_rust2::scanner::TScalarStyle;
 use yaml_rust2::yaml::Hash;
-use yaml_rust2::{Event, Yaml};
+use yaml_rust2::{Event, ScanError, Yaml};
 
 /// The deepest nesting of collections. etcd's configuration has three levels.
 const DEPTH_MAX: usize = 32;
@@ -17,6 +17,20 @@ const DEPTH_MAX: usize = 32;
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 /// The size that is charged for a node in addition to its text.
 const NODE_BYTES: usize = 16;
+
+/// Why a text cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum YamlError {
+    #[error("{}", one_line(.0))]
+    Syntax(#[from] ScanError),
+    #[error("line {line}: nested more than {DEPTH_MAX} levels deep")]
+    TooDeep { line: usize },
+    #[error(
+        "line {line}: the file expands to more than {EXPANDED_BYTES_MAX} bytes; use fewer \
+         aliases and values"
+    )]
+    TooLarge { line: usize },
+}
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
 pub(super) fn decode(bytes: Vec<u8>) -> Option<String> {
@@ -29,14 +43,14 @@ pub(super) fn decode(bytes: Vec<u8>) -> Option<String> {
     char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
-/// Returns the documents in `text`, or a one-line error message.
-pub(super) fn load(text: &str) -> Result<Vec<Yaml>, String> {
+/// Returns the documents in `text`.
+pub(super) fn load(text: &str) -> Result<Vec<Yaml>, YamlError> {
     measure(text)?;
     let (mut parser, mut anchors) = (Parser::new_from_str(text), HashMap::new());
     // The anchor of each collection that is open, and where its items begin in `nodes`.
     let (mut open, mut nodes) = (Vec::new(), Vec::new());
     loop {
-        let (anchor, node) = match parser.next_token().map_err(|error| one_line(&error))?.0 {
+        let (anchor, node) = match parser.next_token()?.0 {
             Event::StreamEnd => return Ok(nodes),
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 open.push((anchor, nodes.len()));
@@ -79,21 +93,18 @@ fn mapping(items: Vec<Yaml>) -> Yaml {
 }
 
 /// Refuses a text that nests too deeply, or whose aliases expand too much.
-fn measure(text: &str) -> Result<(), String> {
+fn measure(text: &str) -> Result<(), YamlError> {
     let mut parser = Parser::new_from_str(text);
     // The anchor and the size so far of each collection that is open.
     let mut open: Vec<(usize, usize)> = Vec::new();
     let (mut anchors, mut total) = (HashMap::new(), 0);
     loop {
-        let (event, position) = parser.next_token().map_err(|error| one_line(&error))?;
+        let (event, position) = parser.next_token()?;
         let (anchor, bytes, added) = match event {
             Event::StreamEnd => return Ok(()),
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 if open.len() == DEPTH_MAX {
-                    return Err(format!(
-                        "line {}: nested more than {DEPTH_MAX} levels deep",
-                        position.line()
-                    ));
+                    return Err(YamlError::TooDeep { line: position.line() });
                 }
                 open.push((anchor, NODE_BYTES));
                 continue;
@@ -118,10 +129,7 @@ fn measure(text: &str) -> Result<(), String> {
             total += bytes;
         }
         if total > EXPANDED_BYTES_MAX {
-            return Err(format!(
-                "line {}: the file expands to more than {EXPANDED_BYTES_MAX} bytes; use fewer aliases and values",
-                position.line()
-            ));
+            return Err(YamlError::TooLarge { line: position.line() });
         }
         if let Some((_, parent)) = open.last_mut() {
             *parent += bytes;
@@ -150,7 +158,7 @@ mod tests {
     fn aliases_that_multiply_and_deep_nesting_are_refused() {
         let levels = (1..40).map(|it| format!("a{it}: &a{it} [*a{0}, *a{0}]\n", it - 1));
         let doubling = format!("a0: &a0 x\n{}", levels.collect::<String>());
-        assert!(load(&doubling).unwrap_err().contains("expands to more than"));
-        assert!(load(&"- ".repeat(400_000)).unwrap_err().contains("levels deep"));
+        assert!(load(&doubling).unwrap_err().to_string().contains("expands to more than"));
+        assert!(load(&"- ".repeat(400_000)).unwrap_err().to_string().contains("levels deep"));
     }
 }

@@ -222,8 +222,8 @@ impl Converter {
         ))?)
     }
 
-    fn list(&mut self, problems: impl IntoIterator<Item = String>) {
-        for problem in problems {
+    fn list(&mut self, problems: impl IntoIterator<Item = impl ToString>) {
+        for problem in problems.into_iter().map(|it| it.to_string()) {
             match self.unfit.len() {
                 ..LISTED_MAX if !self.unfit.contains(&problem) => self.unfit.push(problem),
                 LISTED_MAX => self.unfit.push("and more".to_owned()),
@@ -366,7 +366,8 @@ impl Converter {
         let (mut membership, mut changes) =
             (MembershipConfig { voter_sets: vec![[].into()], nodes: [].into() }, Vec::new());
         for (node_id, member) in (1..).zip(members) {
-            let peer_addr = peer_address(member).map_err(|it| ConvertError::Unfit(vec![it]))?;
+            let peer_addr =
+                peer_address(member).map_err(|it| ConvertError::Unfit(vec![it.to_string()]))?;
             let name = if member.name.is_empty() {
                 format!("{:x}", member.id)
             } else {
@@ -390,9 +391,13 @@ impl Converter {
     }
 }
 
-fn peer_address(member: &EtcdMember) -> Result<String, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("member {0:x}: its peer URL is not SCHEME://HOST:PORT")]
+struct InvalidPeerUrl(u64);
+
+fn peer_address(member: &EtcdMember) -> Result<String, InvalidPeerUrl> {
     let address = member.peer_urls.first().and_then(|url| address_of(url));
-    address.ok_or_else(|| format!("member {:x}: its peer URL is not SCHEME://HOST:PORT", member.id))
+    address.ok_or(InvalidPeerUrl(member.id))
 }
 
 fn lease_ttl_ms(ttl_seconds: i64) -> u64 {

@@ -98,11 +98,11 @@ impl<'a> Job<'a> {
     /// Reports items that exceed a limit of the target.
     pub(super) fn report_over_limit(
         &mut self,
-        reasons: impl IntoIterator<Item = String>,
+        reasons: impl IntoIterator<Item = impl ToString>,
     ) -> Result<(), ImportError> {
         for reason in reasons {
             self.unfit += 1;
-            self.operator.list_unfit(&reason)?;
+            self.operator.list_unfit(&reason.to_string())?;
         }
         Ok(())
     }

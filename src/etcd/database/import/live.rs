@@ -14,6 +14,7 @@ use super::ImportError;
 use super::grpc::Connection;
 use crate::advice::Advice;
 use crate::client::{IdentityFiles, TlsClient};
+use crate::etcd::failure::Failure;
 use crate::etcd::wire::etcdserverpb::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -255,9 +256,8 @@ pub(super) fn is_retryable(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unauthenticated)
 }
 
-/// Checks the message too, because `OutOfRange` can also mean a future revision.
 pub(super) fn is_compacted(status: &Status) -> bool {
-    status.code() == Code::OutOfRange && status.message().contains("compacted")
+    Failure::COMPACTED.is(status)
 }
 
 impl From<Status> for ImportError {

@@ -35,7 +35,8 @@ use std::sync::Arc;
 
 use self::database::EtcdDatabase;
 pub use self::error::ImportError;
-use self::exact::{Inexact, Store};
+use self::error::Inexact;
+use self::exact::Store;
 use self::feed::ChangeFeed;
 pub use self::job::{Job, Options};
 use self::live::Etcd;
@@ -75,7 +76,7 @@ pub async fn download(
     operator: &dyn Operator,
 ) -> Result<Arc<File>, ImportError> {
     let mut etcd = Etcd::new(endpoints, &KeyRange::prefix(""))?;
-    Ok(source::download(&mut etcd, operator).await?.map_err(ImportError::Etcd)?.file)
+    Ok(source::download(&mut etcd, operator).await??.file)
 }
 
 /// Ends an interrupted exact import.
@@ -93,31 +94,32 @@ pub async fn run(job: &mut Job<'_>, Source(source): Source) -> Result<(), Import
         }
         Origin::File(saved) => (None, Some(saved)),
     };
-    let Inexact { reason, is_old } = match Store::inspect(job).await? {
+    let reason = match Store::inspect(job).await? {
         Err(inexact) => inexact,
         Ok(store) => {
-            let mut reason = String::new();
-            if let Some((etcd, _)) = &mut etcd {
-                saved = source::download(etcd, job.operator)
-                    .await?
-                    .map_err(|refusal| reason = refusal)
-                    .ok();
-            }
-            if let Some(database) = saved.take() {
-                match store.plan(job, &database).await? {
+            let database = match &mut etcd {
+                Some((etcd, _)) => source::download(etcd, job.operator).await?,
+                None => Ok(saved.take().expect("a source is live or a file")),
+            };
+            let reason = match database {
+                Err(reason) => reason,
+                Ok(database) => match store.plan(job, &database).await? {
                     Ok(plan) => {
                         return Box::pin(exact::import(job, database, plan, etcd.as_mut())).await;
                     }
-                    Err(refusal) => (reason, saved) = (refusal, Some(database)),
-                }
-            }
+                    Err(reason) => {
+                        saved = Some(database);
+                        reason
+                    }
+                },
+            };
             if store.mark.is_importing {
                 return Err(ImportError::Etcd(format!(
                     "the interrupted import cannot be finished: {reason}; give its source, or run \
                      'chainfire import --abandon'"
                 )));
             }
-            Inexact { reason, is_old: false }
+            reason
         }
     };
     if job.options.must_be_exact {
@@ -127,6 +129,7 @@ pub async fn run(job: &mut Job<'_>, Source(source): Source) -> Result<(), Import
         "the import is not exact: {reason}. Keys get new revisions and versions, which breaks \
          Kubernetes and the order of locks and elections"
     ));
+    let is_old = matches!(reason, Inexact::OldFormat { .. } | Inexact::OldRelease);
     let rules =
         if is_old { RequestRules::of_format(COMMAND_FORMAT_FIRST) } else { RequestRules::DEFAULT };
     match (&mut etcd, saved) {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use tonic::Code;
 
 use super::database::EtcdDatabase;
+use super::error::Inexact;
 use super::live::Etcd;
 use super::{ImportError, Operator};
 use crate::etcd::database::read::Wal;
@@ -64,7 +65,7 @@ pub(super) async fn open(
 pub(super) async fn download(
     etcd: &mut Etcd,
     operator: &dyn Operator,
-) -> Result<Result<EtcdDatabase, String>, ImportError> {
+) -> Result<Result<EtcdDatabase, Inexact>, ImportError> {
     let path = std::env::temp_dir();
     let failed = |source| ImportError::File { path: path.clone(), source };
     let mut file = tempfile::tempfile().map_err(failed)?;
@@ -81,12 +82,12 @@ pub(super) async fn download(
             Ok(Some(message)) => message,
             Ok(None) => break,
             Err(status) if bytes == 0 && status.code() != Code::Unavailable => {
-                return Ok(Err(format!("etcd refused a snapshot: {}", status.message())));
+                return Ok(Err(Inexact::SnapshotRefused(status)));
             }
             Err(status) => return Err(status.into()),
         };
         if bytes == 0 && message.blob.starts_with(&MAGIC[..]) {
-            return Ok(Err("the source does not save etcd's snapshot format".to_owned()));
+            return Ok(Err(Inexact::OtherSnapshotFormat));
         }
         file.write_all(&message.blob).map_err(failed)?;
         bytes += message.blob.len() as u64;

@@ -2,13 +2,13 @@
 
 use super::*;
 
-fn range(text: &str) -> Result<RangeRequest, String> {
-    read::<RangeJson>(text.as_bytes()).map(RangeRequest::from).map_err(|p| format!("{p:?}"))
+fn range(text: &str) -> Result<RangeRequest, Problem> {
+    read::<RangeJson>(text.as_bytes()).map(RangeRequest::from)
 }
 
-fn txn(text: &str) -> Result<TxnRequest, String> {
-    let json = read::<TxnJson>(text.as_bytes()).map_err(|p| format!("{p:?}"))?;
-    TxnRequest::try_from(json).map_err(|p| format!("{p:?}"))
+fn txn(text: &str) -> Result<TxnRequest, Problem> {
+    let json = read::<TxnJson>(text.as_bytes())?;
+    TxnRequest::try_from(json)
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn an_invalid_body_is_refused_with_its_cause() {
         (r#"{"key":"#, "EOF"),
         ("\u{0}", "expected value"),
     ] {
-        let error = range(text).expect_err(text);
+        let error = format!("{:?}", range(text).expect_err(text));
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
@@ -112,7 +112,7 @@ fn an_operation_has_one_kind_and_a_compare_one_target() {
 #[test]
 fn a_body_with_too_many_or_too_deep_objects_is_refused() {
     let many = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(OBJECTS_MAX));
-    assert!(txn(&many).expect_err("too many").contains("objects"));
+    assert!(format!("{:?}", txn(&many).expect_err("too many")).contains("objects"));
     let deep = r#"{"success":[{"request_txn":"#.repeat(500);
-    assert!(txn(&deep).expect_err("too deep").contains("recursion"));
+    assert!(format!("{:?}", txn(&deep).expect_err("too deep")).contains("recursion"));
 }

@@ -212,7 +212,9 @@ pub(in crate::http::gateway) async fn change_member(
     let mut change: ClusterRequest = read::<MemberChangeJson>(request)?.into();
     if change.may_be_ambiguous() {
         let members = gateway.service.members(request.caller(), gateway.timeout).await?;
-        change.resolve(&members).map_err(|reason| RequestError::Refused { reason })?;
+        change
+            .resolve(&members)
+            .map_err(|error| RequestError::Refused { reason: error.to_string() })?;
     }
     match gateway.service.cluster(request.caller(), change, gateway.timeout).await? {
         ClusterResponse::Done { node_id } => ApiResponse::json(&DoneJson { node_id }),

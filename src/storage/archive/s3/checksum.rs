@@ -3,9 +3,8 @@
 //! A bucket with object lock requires the header, and some other servers refuse it. The signature
 //! covers the contents either way.
 
-use std::error::Error;
+use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{fmt, iter};
 
 use futures_util::stream::BoxStream;
 use object_store::aws::AmazonS3;
@@ -14,6 +13,8 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, RetryError,
 };
+
+use super::error::cause;
 
 #[derive(Debug)]
 pub(super) struct OptionalChecksum {
@@ -28,11 +29,14 @@ impl OptionalChecksum {
     }
 }
 
+fn response_of(outcome: &Result<PutResult>) -> Option<&RetryError> {
+    cause(outcome.as_ref().err()?)
+}
+
 /// Returns whether the server refused the form of the request. Servers agree on no error code.
 fn is_refused(outcome: &Result<PutResult>) -> bool {
-    let error = outcome.as_ref().err().map(|it| it as &(dyn Error + 'static));
-    iter::successors(error, |&it| it.source())
-        .find_map(|it| it.downcast_ref::<RetryError>()?.status())
+    response_of(outcome)
+        .and_then(RetryError::status)
         .is_some_and(|status| matches!(status.as_u16(), 400 | 403 | 501))
 }
 
@@ -54,7 +58,9 @@ impl ObjectStore for OptionalChecksum {
             self.preferred.store(1 - preferred, Ordering::Relaxed);
         }
         // If both fail, the header is not the cause.
-        let blames_header = second.as_ref().is_err_and(|it| it.to_string().contains("checksum"));
+        let blames_header = response_of(&second)
+            .and_then(RetryError::body)
+            .is_some_and(|xml| xml.contains("checksum"));
         if blames_header { first } else { second }
     }
 

@@ -1,6 +1,7 @@
 //! An S3 client from the `AWS_*` variables.
 
 mod checksum;
+mod error;
 mod http;
 mod patient;
 mod proxy;
@@ -15,6 +16,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use self::checksum::OptionalChecksum;
+pub(super) use self::error::{SetupError, advice};
 use self::http::Connector;
 use crate::net::TlsClient;
 use crate::net::tls::{EtcdPeerFiles, system_ca};
@@ -28,7 +30,7 @@ const CREDENTIAL_SOURCES: [&[Key]; 5] = [
     &[Key::MetadataEndpoint],
 ];
 
-pub(super) fn open(bucket: &str) -> Result<impl ObjectStore + use<>, String> {
+pub(super) fn open(bucket: &str) -> Result<impl ObjectStore + use<>, SetupError> {
     open_with(bucket, None)
 }
 
@@ -36,7 +38,7 @@ pub(super) fn open(bucket: &str) -> Result<impl ObjectStore + use<>, String> {
 pub(super) fn open_with(
     bucket: &str,
     report_retry: Option<fn(&str)>,
-) -> Result<impl ObjectStore + use<>, String> {
+) -> Result<impl ObjectStore + use<>, SetupError> {
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
     let builder = with_bucket(from_environment()?, bucket)
         .with_http_connector(Connector { tls: load_tls()?, report_retry })
@@ -45,8 +47,7 @@ pub(super) fn open_with(
         Some(_) => builder.clone(),
         None => builder.clone().with_checksum_algorithm(Checksum::SHA256),
     };
-    let build = |builder: AmazonS3Builder| builder.build().map_err(|error| error.to_string());
-    Ok(OptionalChecksum::new(build(with_checksum)?, build(builder)?))
+    Ok(OptionalChecksum::new(with_checksum.build()?, builder.build()?))
 }
 
 /// For virtual-hosted requests, the library expects the bucket in the endpoint. The AWS tools add
@@ -75,7 +76,7 @@ fn bucket_url(endpoint: &str, bucket: &str) -> String {
     }
 }
 
-fn from_environment() -> Result<AmazonS3Builder, String> {
+fn from_environment() -> Result<AmazonS3Builder, SetupError> {
     // Some servers lack bulk delete. All can delete single objects, which S3 does free of charge.
     let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
     for (name, value) in env::vars_os() {
@@ -92,9 +93,7 @@ fn from_environment() -> Result<AmazonS3Builder, String> {
             if value.contains(char::is_control)
                 || matches!(key, Key::Endpoint | Key::S3Endpoint) && !is_url()
             {
-                return Err(format!(
-                    "{name} is invalid; a value is one line, and an endpoint begins with http:// or https://"
-                ));
+                return Err(SetupError::InvalidVariable { name: name.to_owned() });
             }
             builder = builder.with_config(key, value);
         }
@@ -103,12 +102,12 @@ fn from_environment() -> Result<AmazonS3Builder, String> {
         .iter()
         .any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some()))
     {
-        return Err("no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or see docs/operations/archive.md".to_owned());
+        return Err(SetupError::NoCredentials);
     }
     Ok(builder)
 }
 
-fn load_tls() -> Result<Option<TlsClient>, String> {
+fn load_tls() -> Result<Option<TlsClient>, SetupError> {
     let ca = env::var_os("AWS_CA_BUNDLE")
         .filter(|it| !it.is_empty())
         .map(PathBuf::from)
@@ -120,7 +119,7 @@ fn load_tls() -> Result<Option<TlsClient>, String> {
             None,
         )
     };
-    let tls = ca.map(load).transpose().map_err(|error| error.to_string())?;
+    let tls = ca.map(load).transpose()?;
     Ok(tls.map(|tls| tls.with_protocols(&["http/1.1"])))
 }
 

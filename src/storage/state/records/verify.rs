@@ -3,6 +3,7 @@
 //! In addition to the structure of the file ([`pages`](crate::storage::pages)), this checks the
 //! checksum of every record, the links between keys, and the number of records in each table.
 
+use std::fmt::Display;
 use std::path::Path;
 
 use crate::storage::StorageError;
@@ -29,13 +30,16 @@ pub(crate) fn verify_pages(file: &PageFile) -> Result<(), PageError> {
     let mut records = CheckedRecords::default();
     let mut tables = None;
     file.verify(&mut |name, key, stored| {
+        let damaged = |reason: &dyn Display| PageError::Record {
+            name: name.to_owned(),
+            reason: reason.to_string(),
+        };
         let known = TableId::ALL.iter().position(|table_id| table_id.name() == name);
-        let at = known.ok_or("there is no such table")?;
-        let body =
-            records.check(TableId::ALL[at], key, stored).map_err(|error| error.to_string())?;
+        let at = known.ok_or_else(|| damaged(&"there is no such table"))?;
+        let body = records.check(TableId::ALL[at], key, stored).map_err(|error| damaged(&error))?;
         counts[at] += 1;
         if TableId::ALL[at] == TableId::Of(Table::Meta) && key == TABLES_KEY {
-            tables = Some(decode_tables(body).map_err(|error| error.to_string())?);
+            tables = Some(decode_tables(body).map_err(|error| damaged(&error))?);
         }
         Ok(())
     })?;

@@ -53,7 +53,7 @@ impl Sink for CheckedWriter<'_> {
                 self.writer.grant(job, &[(change.lease, ttl)].into()).await?;
             }
             super::super::fit::exact_pair(&change, &self.writer.leases)
-                .map_err(ImportError::Etcd)?;
+                .map_err(|unfit| ImportError::Etcd(unfit.to_string()))?;
             self.unchecked.insert(change.key.clone());
             self.writer.push(job, change).await?;
         }

@@ -28,7 +28,7 @@ use crate::machine::RequestRules;
 use crate::types::KeyRange;
 use crate::types::import::{CLOSED, KeyChange};
 use changes::CheckedWriter;
-pub(super) use plan::{Inexact, Plan, Store};
+pub(super) use plan::{Plan, Store};
 use writer::Writer;
 
 /// Imports a database. With `etcd`, it is a snapshot of that running cluster.
@@ -167,7 +167,7 @@ async fn refresh_accounts(
     if status.enabled == copied.is_enabled && status.auth_revision <= copied.revision.max(1) {
         return Ok(());
     }
-    let saved = source::download(etcd, job.operator).await?.map_err(ImportError::Etcd)?;
+    let saved = source::download(etcd, job.operator).await??;
     if let Some(reason) = fit::accounts(&saved.contents.accounts, RequestRules::DEFAULT).pop() {
         return Err(ImportError::Etcd(reason));
     }

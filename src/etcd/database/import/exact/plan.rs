@@ -5,6 +5,7 @@
 
 use super::super::ImportError;
 use super::super::database::{EtcdDatabase, Selection};
+use super::super::error::Inexact;
 use super::super::job::Job;
 use super::super::pair::{key_digest, of_ours, pair_digest};
 use crate::client::{Error, Failure};
@@ -17,13 +18,6 @@ pub(in super::super) struct Store {
     pub(in super::super) mark: Mark,
     /// Whether it holds the result of an earlier import.
     is_imported: bool,
-}
-
-/// Why an import cannot be exact.
-pub(in super::super) struct Inexact {
-    pub(in super::super) reason: String,
-    /// Whether the cluster has the limits of command format 1.
-    pub(in super::super) is_old: bool,
 }
 
 /// What an import will write.
@@ -41,29 +35,27 @@ impl Store {
     pub(in super::super) async fn inspect(
         job: &Job<'_>,
     ) -> Result<Result<Self, Inexact>, ImportError> {
-        let inexact = |reason: &str, is_old| Ok(Err(Inexact { reason: reason.to_owned(), is_old }));
         let status = match job.request(&ImportRequest::Status).await {
             Err(Error::Failed(Failure::PermissionDenied { .. })) => {
-                return inexact("this user does not have the role root", false);
+                return Ok(Err(Inexact::NotRoot));
             }
-            Err(Error::Failed(Failure::Refused { reason })) => return inexact(&reason, true),
+            Err(Error::Failed(Failure::Refused { reason })) => {
+                return Ok(Err(Inexact::OldFormat { reason }));
+            }
             Err(Error::Failed(Failure::Operation(OperationError::EmptyKey))) => {
-                return inexact("the cluster runs an older release", true);
+                return Ok(Err(Inexact::OldRelease));
             }
             status => status?,
         };
         if job.options.range != KeyRange::prefix("") {
-            return inexact("--prefix imports a part of etcd's history", false);
+            return Ok(Err(Inexact::Prefix));
         }
         if let Some(mark) = status.mark.filter(|mark| mark.next.main == status.revision) {
             return Ok(Ok(Self { mark, is_imported: true }));
         }
         let first = job.client.range(KeyRange::all()).limit(1).keys_only().skip_count().await?;
         if !first.kvs.is_empty() {
-            return inexact(
-                "this store has keys of its own; an exact import needs an empty one",
-                false,
-            );
+            return Ok(Err(Inexact::NotEmpty));
         }
         let mark = Mark { next: Revision::new(status.revision, CLOSED), ..Mark::default() };
         Ok(Ok(Self { mark, is_imported: false }))
@@ -74,7 +66,7 @@ impl Store {
         &self,
         job: &Job<'_>,
         saved: &EtcdDatabase,
-    ) -> Result<Result<Plan, String>, ImportError> {
+    ) -> Result<Result<Plan, Inexact>, ImportError> {
         let (contents, next) = (&saved.contents, self.mark.next);
         let (mut records, mut has_keys, mut has_deleted) = (saved.pairs(), false, false);
         let mut shares_a_key = false;
@@ -101,14 +93,14 @@ impl Store {
             && saved.first_revision(&records).await?.is_none_or(is_unused);
         if !continues {
             return Ok(Err(match has_keys {
-                true => "this store was imported from another etcd, or a later snapshot".to_owned(),
-                false => format!("this store is at revision {}; use a new cluster", next.main),
+                true => Inexact::OtherSource,
+                false => Inexact::Ahead { revision: next.main },
             }));
         }
         // Clusters with the same flags have the same member IDs, so equal IDs alone do not justify
         // deleting keys.
         if has_deleted && !(shares_a_key || self.mark.is_importing || job.options.prunes) {
-            return Ok(Err("etcd has no key of the earlier import; --prune replaces them".into()));
+            return Ok(Err(Inexact::NoSharedKey));
         }
         let pairs = records.count();
         // A watch may start at the last revision, so that revision's deletes are imported too.

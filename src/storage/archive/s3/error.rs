@@ -1,0 +1,54 @@
+//! The errors of the S3 client, and what the server's responses mean for an operator.
+
+use std::error::Error;
+use std::iter;
+
+use object_store::RetryError;
+use object_store::client::HttpError;
+
+use crate::net::tls::TlsFileError;
+
+/// Why the environment gives no client.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    #[error(
+        "{name} is invalid; a value is one line, and an endpoint begins with http:// or \
+         https://"
+    )]
+    InvalidVariable { name: String },
+    #[error(
+        "no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or see \
+         docs/operations/archive.md"
+    )]
+    NoCredentials,
+    #[error(transparent)]
+    Tls(#[from] TlsFileError),
+    #[error(transparent)]
+    Client(#[from] object_store::Error),
+}
+
+/// Returns advice for a failed request, by its HTTP status and S3's error code.
+pub fn advice(error: &object_store::Error) -> Option<&'static str> {
+    if cause::<HttpError>(error).is_some() {
+        return Some("the server cannot be reached; check the network and AWS_ENDPOINT_URL");
+    }
+    let response = cause::<RetryError>(error)?;
+    let code = response.body().and_then(|body| body.split_once("<Code>")?.1.split('<').next());
+    Some(match (code.unwrap_or_default(), response.status().map(|it| it.as_u16())) {
+        ("InvalidObjectState", _) => {
+            "it is in cold storage such as Glacier; restore the archive's objects from there first"
+        }
+        (code, _) if code.starts_with("KMS.") => "check the bucket's KMS key",
+        ("NoSuchBucket", _) => "the bucket does not exist",
+        ("RequestTimeTooSkewed", _) => "check this machine's clock",
+        (_, Some(403)) => "access was denied; check the AWS credentials and their permissions",
+        // The library reports a redirect that has no location without its status.
+        ("AuthorizationHeaderMalformed", _) | (_, None | Some(300..400)) => "check AWS_REGION",
+        _ => return None,
+    })
+}
+
+/// Returns the first cause of an error that has the type `E`.
+pub(super) fn cause<E: Error + 'static>(error: &object_store::Error) -> Option<&E> {
+    iter::successors(error.source(), |&it| it.source()).find_map(|it| it.downcast_ref())
+}
