@@ -281,6 +281,14 @@ tests:
         values: 90x100
       - series: chainfire_space_limit_bytes{job="chainfire", instance="a"}
         values: 100x100
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="replication"}
+        values: 16777216x100
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="replication"}
+        values: 0x100
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="maintenance"}
+        values: 16777216x100
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
+        values: 0x100
       - series: chainfire_no_space{job="chainfire", instance="a"}
         values: 1x100
       - series: chainfire_tls_certificate_not_after_seconds{job="chainfire", instance="a", listener="client"}
@@ -358,6 +366,22 @@ tests:
               summary: a uses 90% of its space.
               action: At the limit, the cluster refuses writes that add data. Delete keys and compact, raise storage.quota_bytes on every member, or add disk space.
               runbook: docs/operations/alerts.md#chainfirespacenearlyfull
+      - eval_time: 20m
+        alertname: ChainfireDiskFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: chainfire, instance: a, purpose: replication}
+            exp_annotations:
+              summary: a does not follow the leader; its disk lacks 16MiB.
+              action: Free that much space on its disk, or delete keys. The member then catches up automatically.
+              runbook: docs/operations/alerts.md#chainfirediskfull
+      - eval_time: 20m
+        alertname: ChainfireDiskLow
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a, purpose: maintenance}
+            exp_annotations:
+              summary: a lacks 16MiB of disk space for a snapshot, a defragmentation or a large delete.
+              action: Free that much space on its disk, or delete keys and compact.
+              runbook: docs/operations/alerts.md#chainfiredisklow
       - eval_time: 20m
         alertname: ChainfireNoSpace
         exp_alerts:

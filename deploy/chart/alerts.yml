@@ -220,6 +220,26 @@ groups:
           action: Delete keys and compact ("chainfire compact REVISION"), raise storage.quota_bytes on every member, or add disk space. Writes then resume automatically.
           runbook: docs/operations/alerts.md#chainfirenospace
 
+      - alert: ChainfireDiskFull
+        expr: chainfire_disk_missing_bytes{purpose="replication"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} does not follow the leader; its disk lacks {{ $value | humanize1024 }}B."
+          action: Free that much space on its disk, or delete keys. The member then catches up automatically.
+          runbook: docs/operations/alerts.md#chainfirediskfull
+
+      - alert: ChainfireDiskLow
+        expr: chainfire_disk_missing_bytes{purpose="maintenance"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value | humanize1024 }}B of disk space for a snapshot, a defragmentation or a large delete."
+          action: Free that much space on its disk, or delete keys and compact.
+          runbook: docs/operations/alerts.md#chainfiredisklow
+
       - alert: ChainfireBackupOld
         expr: time() - chainfire_backup_last_seconds > 2 * chainfire_backup_interval_seconds and chainfire_backup_interval_seconds > 0
         for: 5m

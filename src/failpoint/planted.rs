@@ -41,6 +41,10 @@ pub(crate) enum Fault {
     StaleMemberRefuses,
     /// The space limit of a voter counts only while it responds.
     AbsentDiskIgnored,
+    /// A follower with little but enough space refuses the entries that were committed without it.
+    FollowerHoldsBack,
+    /// A follower whose disk is full does not ask for a snapshot.
+    FullFollowerStaysBehind,
     /// A partitioned member keeps its watches open.
     SilentWatch,
     /// A joining node becomes a learner without a snapshot.
@@ -67,6 +71,8 @@ impl Fault {
         Self::ElectionIgnoresDisk,
         Self::StaleMemberRefuses,
         Self::AbsentDiskIgnored,
+        Self::FollowerHoldsBack,
+        Self::FullFollowerStaysBehind,
         Self::SilentWatch,
         Self::UnseededLearner,
         Self::RevisionDeliveredTwice,
@@ -89,6 +95,8 @@ impl Fault {
             Self::ElectionIgnoresDisk => "election-ignores-disk",
             Self::StaleMemberRefuses => "stale-member-refuses",
             Self::AbsentDiskIgnored => "absent-disk-ignored",
+            Self::FollowerHoldsBack => "follower-holds-back",
+            Self::FullFollowerStaysBehind => "full-follower-stays-behind",
             Self::SilentWatch => "silent-watch",
             Self::UnseededLearner => "unseeded-learner",
             Self::RevisionDeliveredTwice => "revision-delivered-twice",

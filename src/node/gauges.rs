@@ -35,6 +35,7 @@ pub(super) fn register(
             metrics.untrusted(name, reasons.iter().any(|reason| reason.name() == name));
         }
         metrics.space(&handles.raft.space(), state.staged_deletes().borrow().open.len());
+        metrics.missing_space(&handles.raft.missing_space());
         let status = handles.raft.status();
         let history = status.revision.saturating_sub(status.compact_revision);
         metrics.history(history, state.leases());

@@ -105,6 +105,7 @@ impl Session {
             directories: self.backend.directories.clone(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),
             is_unoptimized: cfg!(debug_assertions),
+            missing_space: self.backend.raft.missing_space(),
         })
     }
 

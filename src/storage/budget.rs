@@ -1,23 +1,17 @@
 //! The disk budget: pure functions that divide a disk among the files of a node.
 //!
-//! ```text
-//! | other files | audit | reserve | margin | log | state | state | state |
-//!                                                |-limit-|
-//! ```
-//!
-//! 1. A member's limit is the least of its quota, a third of its map, and the size at which the
-//!    state fits three times into what is free or already its own (`divide`). A snapshot install
-//!    takes the old state, the file and the new state. A defragmentation takes one copy. A delete
-//!    of everything takes the tombstones, and the pages that LMDB copies.
-//! 2. The leader refuses writes that add data once its state reaches the limit of the cluster,
-//!    which follows from what the members have reported (`cluster_limit`).
-//! 3. History is compacted before that point, but only if it is large enough for this to help
+//! 1. A member's *capacity* is the least of its quota, a third of its map, and the size at which
+//!    the state fits on its whole disk three times (`divide`). That leaves space for a snapshot, a
+//!    defragmentation, or the tombstones of all keys. Other programs' files do not change it.
+//! 2. Its *disk limit* is the size to which the state can grow before only the margin is free.
+//! 3. The leader refuses writes that add data once its state reaches the capacity of any voter, or
+//!    the disk limit of a majority (`cluster_limit`).
+//! 4. History is compacted before that point, but only if it is large enough for this to help
 //!    (`history_to_keep`).
-//! 4. A follower stops replaying the log while a snapshot still fits (`Budget::replay_max`).
+//! 5. A follower refuses entries once less than half of the margin is free (`Budget::writable`).
 //!
 //! Database files never shrink, so a free page can be reused only by the database that holds it.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::types::NodeId;
@@ -29,6 +23,14 @@ const COPIES: u64 = 3;
 const LOG_PARTS: u64 = 24;
 /// Less than this share of the limit is not worth a compaction or an early flush.
 pub(crate) const NEGLIGIBLE_PARTS: u64 = 256;
+/// The margin on a disk of 1 GiB or more.
+const MARGIN_MAX: u64 = 32 << 20;
+/// How many times their size in memory small, scattered changes may take in copied pages.
+const SCATTERED_GROWTH: u64 = 64;
+/// Apply never waits for the flush of fewer changes than this.
+const UNFLUSHED_BYTES_MIN: u64 = 64 << 10;
+/// What loading a snapshot needs beyond the state and the margin: one transaction.
+pub(crate) const LOAD_BYTES: u64 = 8 << 20;
 
 /// The measured sizes and the configured limits, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,6 +59,9 @@ pub(crate) struct Usage {
     pub(crate) quota: u64,
     /// The size of the state's memory map.
     pub(crate) map: u64,
+    /// The capacity that this member has recorded. A disk that shrinks does not lower it, because
+    /// that is how a shared pool shows other programs' files.
+    pub(crate) recorded_capacity: u64,
 }
 
 /// How a disk is divided. Sizes are in bytes.
@@ -66,80 +71,142 @@ pub struct Budget {
     pub capacity: u64,
     /// What sets the capacity.
     pub cause: SpaceCause,
-    /// The limit of the state, given the other files on the disk.
+    /// The size to which the state can grow before only the margin is free.
+    pub disk_limit: u64,
+    /// The lesser of the capacity and the disk limit.
     pub limit: u64,
     /// From this size on, the log is purged even if a follower still needs the entries.
     pub log_max: u64,
-    /// The size of the state at which a follower stops replaying writes. It is half of the state's
-    /// share, so a snapshot within the limit still fits, and leaves the follower below this size.
-    pub replay_max: u64,
+    /// The size of the largest snapshot that fits beside the state, and leaves this member able to
+    /// write.
+    pub snapshot_max: u64,
     /// How much the state can grow by deletes, which the limit does not stop.
     pub growable: u64,
     /// How much may still be written before the member stops accepting entries.
     pub writable: u64,
+    /// The most memory that unflushed changes may take, so that their flush fits.
+    pub unflushed_max: u64,
+    /// How much space to free for the whole margin.
+    pub margin_missing: u64,
+    /// How much space to free for a snapshot, a defragmentation or a delete of everything.
+    pub maintenance_missing: u64,
 }
 
 impl Budget {
-    /// Returns the part that concerns the other members.
+    /// Returns the part that concerns the other members. The disk limit changes all the time, so
+    /// the capacity stands for one that restricts nothing.
     pub(crate) fn report(&self) -> SpaceReport {
-        let Self { capacity: capacity_bytes, cause, limit: limit_bytes, .. } = *self;
+        let limit_bytes = if self.maintenance_missing == 0 { self.limit } else { self.disk_limit };
+        let Self { capacity: capacity_bytes, cause, .. } = *self;
         SpaceReport { capacity_bytes, cause, limit_bytes, paused_at: None }
+    }
+
+    /// Returns the size at which a state still fits into the free space three times.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn limit_with_copies(&self) -> u64 {
+        self.capacity.min(self.disk_limit / COPIES)
     }
 }
 
 /// Divides the disk.
 pub(crate) fn divide(usage: &Usage) -> Budget {
-    let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
+    let Usage { total, free, state_used, state_files, fixed_files, map, .. } = *usage;
     let margin = margin(total);
-    let fixed = margin + margin.max(fixed_files) + usage.log_overhead;
-    // Returns the log's limit and the state's share. The log's share includes the entries that are
-    // waiting to be purged.
-    let split = |available: u64, entries: u64| {
-        let usable = available.saturating_sub(fixed);
-        let log_max = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
-        (log_max, usable.saturating_sub(entries.max(log_max + log_max / 2)))
-    };
-    let (_, whole_share) = split(total.saturating_sub(usage.audit_files), 0);
+    let fixed = margin + margin.max(fixed_files) + usage.log_overhead + usage.audit_files;
+    let usable = total.saturating_sub(fixed);
+    let log_share = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
+    // The log takes half as much again for the entries that are waiting to be purged.
+    let by_disk = usable.saturating_sub(log_share + log_share / 2) / COPIES;
     let (capacity, cause) = (usage.quota, SpaceCause::Quota)
-        .min((usage.map / COPIES, SpaceCause::Map))
-        .min((whole_share / COPIES, SpaceCause::Disk));
-    let available = free.saturating_add(state_files + log_file + fixed_files);
-    let (log_max, share) = split(available, log_file.saturating_sub(usage.log_overhead));
+        .min((map / COPIES, SpaceCause::Map))
+        .min((by_disk.max(usage.recorded_capacity), SpaceCause::Disk));
+
+    // The node's own copies count as free, because they fail before the disk is full.
+    let available = free.saturating_add(state_files);
+    let beside_state = available.saturating_sub(usage.state_file);
+    let entries = usage.log_file.saturating_sub(usage.log_overhead);
+    // The log cannot use the free pages of the state, so this much must be really free.
+    let free_min = margin / 8 * 5;
+    let disk_limit = if free < free_min { 0 } else { available.saturating_sub(margin) };
+    let spare = beside_state.saturating_add(entries).saturating_sub(margin);
+
+    let map_left = map.saturating_sub(state_used);
     let free_pages = usage.state_file.saturating_sub(state_used);
-    let growable = free.saturating_add(free_pages).saturating_sub(margin / 4 * 3);
+    let writable = free.saturating_sub(margin / 2).min(map_left.saturating_sub(map / 16));
+    let maintained = maintenance_bytes(state_used.min(capacity)) + margin;
     Budget {
         capacity,
         cause,
-        // The log cannot use the free pages of the state.
-        limit: if free < margin { 0 } else { capacity.min(share / COPIES) },
-        log_max,
-        replay_max: share.min(usage.map) / 2,
-        growable: growable.min(usage.map.saturating_sub(state_used)),
-        writable: free.saturating_sub(margin / 2),
+        disk_limit,
+        limit: capacity.min(disk_limit),
+        log_max: log_share.min((spare / 4).max(margin / 4)),
+        snapshot_max: loadable(beside_state.saturating_add(fixed_files), total)
+            .min(available.saturating_add(entries).saturating_sub(free_min))
+            .min(map / 2),
+        growable: free.saturating_add(free_pages).saturating_sub(margin / 4 * 3).min(map_left),
+        writable,
+        // A flush copies no page twice, so scattered changes cost at most the size of the state.
+        unflushed_max: (writable / SCATTERED_GROWTH)
+            .max(writable.saturating_sub(state_used) / COPIES)
+            .max(UNFLUSHED_BYTES_MIN),
+        margin_missing: margin.saturating_sub(free),
+        maintenance_missing: maintained.saturating_sub(available),
     }
+}
+
+/// Returns the disk limit that a state of `used` bytes needs for any maintenance. A delete of
+/// everything takes the most.
+fn maintenance_bytes(used: u64) -> u64 {
+    used + delete_growth_max(used)
+}
+
+/// Returns whether the member of a report has space for any maintenance of `used` bytes.
+pub(crate) fn is_ample(report: &SpaceReport, used: u64) -> bool {
+    let SpaceReport { capacity_bytes, limit_bytes, .. } = *report;
+    limit_bytes == capacity_bytes || limit_bytes >= maintenance_bytes(used.min(capacity_bytes))
+}
+
+/// Returns how many bytes of tombstones the member of a report can add to a state of `used` bytes.
+/// A few always fit while it follows, or a full store could not be emptied.
+pub(crate) fn growable(report: &SpaceReport, used: u64) -> u64 {
+    if is_ample(report, used) || report.cause == SpaceCause::Unknown {
+        return u64::MAX;
+    }
+    let few = margin(report.capacity_bytes.saturating_mul(COPIES)) / 8;
+    report.limit_bytes.saturating_sub(used).max(if report.paused_at.is_some() { 0 } else { few })
 }
 
 /// Returns the limit of the cluster: the least capacity of its voters, present or not.
 ///
 /// Other files on a disk count only if every majority includes such a disk. A minority falls behind
-/// instead. `followers` are the members that respond to the leader.
+/// instead. `present` are the leader and the members that respond to it.
 pub(crate) fn cluster_limit(
     reports: &SpaceReports,
     voters: &BTreeSet<NodeId>,
-    followers: &BTreeSet<NodeId>,
+    present: &BTreeSet<NodeId>,
 ) -> Option<SpaceLimit> {
     let voting = || reports.iter().filter(|(node, _)| voters.contains(node));
-    let present = voting().filter(|(node, _)| followers.contains(node));
-    let mut needed = Vec::from_iter(present.map(|(node, report)| report.limit(*node)));
-    needed.sort_by_key(|limit| Reverse(limit.bytes));
-    needed.truncate(voters.len() / 2);
+    let limits = voting().filter(|it| present.contains(it.0)).map(|(node, it)| it.limit(*node));
+    let needed = of_majority(limits, voters.len());
     voting().map(|(node, report)| report.capacity(*node)).chain(needed).min()
 }
 
-/// Returns whether a snapshot of a state of `stored` bytes fits a follower with this limit that has
-/// stopped replaying. A full store is slightly above its limit.
-pub(crate) fn snapshot_fits(stored: u64, limit: u64) -> bool {
-    stored <= limit.saturating_add(limit / 8)
+/// Returns the greatest of `values` that a majority of `voters` reaches, or the least if there are
+/// too few of them.
+pub(crate) fn of_majority<T: Ord>(values: impl Iterator<Item = T>, voters: usize) -> Option<T> {
+    let mut values = Vec::from_iter(values);
+    values.sort();
+    values.into_iter().rev().take(voters / 2 + 1).next_back()
+}
+
+/// Returns the size of the largest snapshot that surely [`fits`] into `free` bytes.
+pub(crate) fn loadable(free: u64, total: u64) -> u64 {
+    (free / 2).max(free.saturating_sub(margin(total) + LOAD_BYTES))
+}
+
+/// Returns the free space in which a snapshot of `bytes` is [`loadable`].
+pub(crate) fn load_needs(bytes: u64, total: u64) -> u64 {
+    bytes.saturating_add(bytes.min(margin(total) + LOAD_BYTES))
 }
 
 /// Returns an estimate of how much `bytes` of log entries add to the state.
@@ -150,18 +217,22 @@ pub(crate) fn entries_growth(bytes: u64) -> u64 {
 /// Returns how many bytes of history to keep, or `None` to keep all of it. `history` is the part of
 /// `used` that a compaction at the current revision would free.
 ///
-/// History may take three quarters of the space that the current data leave below `limit`. It is
-/// then compacted to half of that space. If the current data alone exceed the limit, no compaction
-/// lets writes resume, so the history is kept. The exception is a state beyond `capacity` that is
-/// mostly history, as after a large delete.
+/// History may take three quarters of the space that the current data leave below `capacity`. Below
+/// a lower `limit`, it may take all but a margin if that is more. It is then compacted to half of
+/// that space. If the current data alone exceed the limit, no compaction lets writes resume, so the
+/// history is kept. The exception is a state beyond `capacity` that is mostly history, as after a
+/// large delete.
 pub(crate) fn history_to_keep(used: u64, history: u64, limit: u64, capacity: u64) -> Option<u64> {
     let current = used.saturating_sub(history);
-    let within = |limit: u64| {
+    let within = |limit: u64, left_max: u64| {
         let spare = limit.checked_sub(current)?;
-        (history > (spare / 4 * 3).max(limit / NEGLIGIBLE_PARTS)).then_some(spare / 2)
+        let history_max = spare - spare.div_ceil(4).min(left_max);
+        (history > history_max.max(limit / NEGLIGIBLE_PARTS)).then_some(spare / 2)
     };
     let is_mostly_history = used >= capacity && history > current;
-    within(limit.min(capacity)).or(within(capacity)).or(is_mostly_history.then_some(0))
+    within(limit.min(capacity), MARGIN_MAX)
+        .or(within(capacity, u64::MAX))
+        .or(is_mostly_history.then_some(0))
 }
 
 /// Returns whether a state is close enough to its limit for its history to be measured.
@@ -198,7 +269,7 @@ pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
 /// Returns the space that is kept free on a disk of `total` bytes. The reserve file has the same
 /// size.
 pub(crate) fn margin(total: u64) -> u64 {
-    (32 << 20).min(total / 32)
+    MARGIN_MAX.min(total / 32)
 }
 
 #[cfg(test)]
@@ -231,14 +302,30 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_follows_the_free_space_on_a_disk_of_any_size() {
-        for total in [GIB, 20 * GIB, 100_000 * GIB] {
-            let usage = Usage { free: 200 * MIB, fixed_files: 0, ..empty(total) };
-            assert_eq!(divide(&usage).limit / MIB, 36);
+    fn a_store_with_little_free_space_serves_and_keeps_its_history() {
+        for (total, used) in [(GIB, 147 * MIB), (20 * GIB, 4 * GIB), (100_000 * GIB, 4 * GIB)] {
+            let budget = divide(&Usage { free: 100 * MIB, ..holding(empty(total), used) });
+            assert_eq!(budget.limit, used + 68 * MIB);
+            assert!(budget.maintenance_missing > 0 && !is_ample(&budget.report(), used));
+            assert_eq!(growable(&budget.report(), used), 68 * MIB);
+            for history in [MIB, used / 2, used] {
+                assert_eq!(history_to_keep(used, history, budget.limit, budget.capacity), None);
+            }
         }
-        // What ext4 leaves of 1 GiB, with its blocks for root.
-        let ext4 = Usage { free: 906 * MIB, fixed_files: 0, ..empty(973 * MIB) };
-        assert!(divide(&ext4).limit >= 250 * MIB);
+    }
+
+    #[test]
+    fn a_shrinking_disk_keeps_its_recorded_capacity_but_a_lower_quota_counts() {
+        let shrunk = Usage { recorded_capacity: GIB, ..holding(empty(90 * MIB), 48 * MIB) };
+        assert_eq!(divide(&shrunk).capacity, GIB);
+        assert_eq!(divide(&Usage { quota: MIB, ..shrunk }).capacity, MIB);
+    }
+
+    #[test]
+    fn a_snapshot_is_requested_only_if_it_gives_the_member_space() {
+        let full = |state| divide(&Usage { free: 16 * MIB, ..holding(empty(GIB), state) });
+        assert_eq!((full(MIB).writable, full(MIB).snapshot_max), (0, 0));
+        assert_eq!(full(100 * MIB).snapshot_max, 24 * MIB, "the reserve counts");
     }
 
     #[test]
@@ -257,14 +344,14 @@ mod tests {
         };
         let reports =
             [(1, report(99, 99)), (2, report(90, 90)), (3, report(95, 0)), (4, report(5, 5))];
-        let limit = |voters: &[NodeId], followers: &[NodeId]| {
-            let [voters, followers] = [voters, followers].map(|it| it.iter().copied().collect());
-            cluster_limit(&reports.into(), &voters, &followers).map(|it| (it.node_id, it.bytes))
+        let limit = |voters: &[NodeId], present: &[NodeId]| {
+            let [voters, present] = [voters, present].map(|it| it.iter().copied().collect());
+            cluster_limit(&reports.into(), &voters, &present).map(|it| (it.node_id, it.bytes))
         };
-        assert_eq!(limit(&[1, 2, 3], &[2, 3, 4]), Some((2, 90)));
-        assert_eq!(limit(&[1, 2, 3], &[3]), Some((3, 0)), "the other voter is down");
-        assert_eq!(limit(&[1, 2, 3, 5, 6], &[2, 3]), Some((3, 0)));
-        assert_eq!(limit(&[1, 2, 4], &[2]), Some((4, 5)), "an absent voter counts");
+        assert_eq!(limit(&[1, 2, 3], &[1, 2, 3, 4]), Some((2, 90)));
+        assert_eq!(limit(&[1, 2, 3], &[1, 3]), Some((3, 0)), "the other voter is down");
+        assert_eq!(limit(&[1, 2, 3, 5, 6], &[1, 2, 3]), Some((3, 0)));
+        assert_eq!(limit(&[1, 2, 4], &[1, 2]), Some((4, 5)), "an absent voter counts");
         assert_eq!(limit(&[5], &[4]), None);
     }
 
@@ -276,19 +363,14 @@ mod tests {
         #[test]
         fn at_the_limit_a_snapshot_a_delete_and_a_defragmentation_fit(
             total in (0..10_u32, 96 * MIB..192 * MIB).prop_map(|(shift, bytes)| bytes << shift),
-            percents in prop::array::uniform2(0..=35_u64),
         ) {
-            let [log_file, others] = percents.map(|percent| total / 100 * percent);
-            let new = Usage { log_file, free: empty(total).free - log_file - others, ..empty(total) };
+            let new = empty(total);
             let limit = divide(&new).limit;
-            prop_assume!(limit > 0);
             let full = holding(new, limit);
             let budget = divide(&full);
             prop_assert!(budget.limit == limit && limit <= budget.capacity, "{budget:?}");
-            let free = full.free - budget.log_max.saturating_sub(log_file);
-            prop_assert!(fits(2 * limit, limit, free, total), "a snapshot and its state");
-            let (paused, largest) = (free + limit - budget.replay_max, limit + limit / 8);
-            prop_assert!(fits(largest, largest, paused, total) && largest < budget.replay_max);
+            prop_assert!(fits(2 * limit, limit, full.free - budget.log_max, total), "a snapshot and its state");
+            prop_assert!(budget.snapshot_max > limit && budget.maintenance_missing == 0, "{budget:?}");
             prop_assert!(budget.growable >= delete_growth_max(limit), "{budget:?}");
             // The node's own copies must not make it reject writes or compact history.
             let copying = Usage { free: full.free - 2 * limit, state_files: 3 * limit, ..full };
@@ -296,6 +378,15 @@ mod tests {
             let deleted = holding(new, limit + delete_growth_max(limit));
             let compacted = divide(&Usage { state_used: 0, ..deleted });
             prop_assert!(compacted.limit == limit && compacted.writable > 0, "{compacted:?}");
+        }
+
+        #[test]
+        fn every_transaction_of_a_loadable_snapshot_fits(total in 24 * MIB..2 * GIB, free in 0..200 * MIB) {
+            let bytes = loadable(free, total);
+            prop_assert!(load_needs(bytes, total) <= free && fits(bytes, bytes, free, total));
+            for loaded in (0..bytes).step_by(LOAD_BYTES as usize) {
+                prop_assert!(fits(2 * LOAD_BYTES.min(bytes - loaded), loaded, free - loaded, total));
+            }
         }
 
         #[test]

@@ -6,6 +6,7 @@ use super::NodeMetrics;
 use super::catalogue::storage as c;
 use super::registry::{Registry, static_labels};
 use crate::types::SpaceUse;
+use crate::types::space::MissingSpace;
 
 /// The handles of the storage metrics.
 pub(super) struct StorageMetrics {
@@ -144,6 +145,18 @@ impl NodeMetrics {
             (&c::STAGED_DELETES, staged_deletes as f64),
         ] {
             self.registry().gauge(metric, Vec::new()).set(value);
+        }
+    }
+
+    /// Sets how much space to free on the disk.
+    pub fn missing_space(&self, missing: &MissingSpace) {
+        let purposes = [
+            ("replication", missing.replication_bytes),
+            ("maintenance", missing.maintenance_bytes),
+        ];
+        for (purpose, bytes) in purposes {
+            let labels = static_labels([("purpose", purpose)]);
+            self.registry().gauge(&c::DISK_MISSING_BYTES, labels).set(bytes as f64);
         }
     }
 

@@ -44,6 +44,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.clear_text("client", false);
     metrics.untrusted("verifying", true);
     metrics.space(&crate::types::SpaceUse::default(), 0);
+    metrics.missing_space(&Default::default());
     metrics.history(0, 0);
     metrics.access_key_ends(None);
     metrics.backups(0, 0, false);

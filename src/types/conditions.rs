@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::NodeId;
 use super::archive::ArchiveStatus;
-use super::space::SpaceLimit;
+use super::space::{MissingSpace, SpaceLimit};
 
 /// Why a read-only cluster refuses a write.
 pub const READ_ONLY: &str =
@@ -31,6 +31,9 @@ pub struct Conditions {
     /// Whether this member runs a development build.
     #[serde(deserialize_with = "empty_if_absent")]
     pub is_unoptimized: bool,
+    /// How much space to free on this member's disk.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub missing_space: MissingSpace,
 }
 
 /// The absolute paths of a member's `--data-dir` and `--wal-dir`.

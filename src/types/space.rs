@@ -107,9 +107,11 @@ pub struct SpaceReport {
     pub capacity_bytes: u64,
     /// What sets the capacity.
     pub cause: SpaceCause,
-    /// The limit of its state, given the other files on the disk.
+    /// The limit of its state, given the other files on the disk. It equals the capacity if those
+    /// restrict nothing, and exceeds it if they restrict only deletes. While the member is paused, it
+    /// is the size of the largest snapshot that fits.
     pub limit_bytes: u64,
-    /// The index of the log entry that it has no space to replay.
+    /// The index of the log entry that it has no space to write.
     pub paused_at: Option<u64>,
 }
 
@@ -123,8 +125,18 @@ impl SpaceReport {
     pub fn limit(&self, node_id: NodeId) -> SpaceLimit {
         let is_disk = self.limit_bytes < self.capacity_bytes && self.cause != SpaceCause::Unknown;
         let cause = if is_disk { SpaceCause::Disk } else { self.cause };
-        SpaceLimit { bytes: self.limit_bytes, node_id, cause }
+        SpaceLimit { bytes: self.limit_bytes.min(self.capacity_bytes), node_id, cause }
     }
+}
+
+/// How much space to free on a member's disk, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MissingSpace {
+    /// For the member to follow the leader again. It is 0 while the member follows.
+    pub replication_bytes: u64,
+    /// For a snapshot, a defragmentation or a delete of everything.
+    pub maintenance_bytes: u64,
 }
 
 /// The progress of a large delete.

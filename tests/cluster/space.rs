@@ -18,7 +18,7 @@ use crate::cluster::harness::{
 };
 use crate::cluster::join::{metric, put_all};
 
-const MIB: u64 = 1 << 20;
+pub const MIB: u64 = 1 << 20;
 
 fn start(config: &str) -> Cluster {
     let mut cluster = Cluster::new(3);
@@ -57,13 +57,13 @@ async fn until_known<T, F: IntoFuture<Output = Result<T, Error>>>(
     eventually("the outcome is known", known).await
 }
 
-fn set_disk(node: &mut Node, bytes: u64) {
+pub fn set_disk(node: &mut Node, bytes: u64) {
     let disk = format!("{bytes}:{}", node.data_dir.display());
     node.set_environment(chainfire::failpoint::SMALL_DISK_VARIABLE, &disk);
 }
 
 /// Lets another file take a disk of `bytes`, except for `free_bytes`.
-fn fill_disk(node: &Node, bytes: u64, free_bytes: u64) {
+pub fn fill_disk(node: &Node, bytes: u64, free_bytes: u64) {
     let filler = vec![1; (bytes - occupied(&node.data_dir) - free_bytes) as usize];
     fs::write(node.data_dir.join("filler"), filler).expect("written");
 }
@@ -90,7 +90,7 @@ async fn wait_for_limit(cluster: &Cluster, members: usize, bytes: Range<u64>) {
     }
 }
 
-fn occupied(path: &Path) -> u64 {
+pub fn occupied(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| occupied(&entry.path())).sum(),
         Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
@@ -99,7 +99,7 @@ fn occupied(path: &Path) -> u64 {
 
 /// Puts keys of 200 bytes with values of one byte, until `keys` are written or a write is refused.
 /// Returns how many exist then.
-async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
+pub async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
     let mut random = StdRng::seed_from_u64(1);
     for first in (0..keys).step_by(128) {
         let numbers = (first..first + 128).map(|n| if is_random { random.next_u64() } else { n });
@@ -249,30 +249,6 @@ async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_re
     })
     .await;
     wait_for_limit(&cluster, 2, 16 * MIB..u64::MAX).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_member_stops_replaying_before_its_disk_is_full_and_catches_up_once_the_data_fit() {
-    let mut cluster = Cluster::new(3);
-    set_disk(&mut cluster.nodes[2], 128 * MIB);
-    cluster.start_all();
-    cluster.wait_converged().await;
-    cluster.nodes[2].kill();
-    let client = cluster.patient_client();
-    put_all(&client, 80, 256 << 10).await;
-    set_disk(&mut cluster.nodes[2], 32 * MIB);
-    cluster.nodes[2].start();
-    cluster.nodes[2].wait_logged("no space to replay the log").await;
-    assert!(occupied(&cluster.nodes[2].data_dir) < 28 * MIB, "the remaining keys would not fit");
-    wait_for_limit(&cluster, 2, MIB..11 * MIB).await;
-    cluster.nodes[2].kill();
-    cluster.nodes[2].start();
-    client.delete_range(KeyRange::from("key/0016")).await.expect("deleted");
-    cluster.wait_converged().await;
-    cluster.nodes[2].wait_logged("installed a snapshot").await;
-    eventually("writes resume", async || client.put("again", "1").await.ok()).await;
-    assert_eq!(cluster.client_of(2).prefix("key/").count_only().await.expect("read").count, 16);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Compacts the history automatically, so that it does not grow without bound.
 //!
 //! Every node runs this actor and samples the store's revision over time. The leader proposes to
-//! compact the history that the settings do not retain (`plan`). Any member proposes to compact
+//! compact the history that the settings do not retain (`plan`). Any voter proposes to compact
 //! more when it needs the space (`storage::budget`). The flusher then removes the compacted history
 //! from the disk in small steps.
 //!

@@ -19,7 +19,7 @@ use crate::rpc::peer::Occupant;
 use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
-use crate::types::space::SpaceLimit;
+use crate::types::space::{MissingSpace, SpaceLimit};
 use crate::types::{
     AccessTables, LeaseId, LogOperation, NodeId, OperationResponse, RequestError, SpaceUse,
     StoreRegistry,
@@ -190,7 +190,7 @@ impl RaftHandle {
 
     /// Returns the revision to compact at, if history must be compacted to free space.
     pub(in crate::actors) fn revision_to_compact_for_space(&self) -> Option<u64> {
-        self.parts.engine.state().revision_to_compact(self.parts.writes.history_limit())
+        self.parts.writes.revision_to_compact()
     }
 
     /// Returns whether compacted history has yet to be removed from this node's disk.
@@ -246,6 +246,16 @@ impl RaftHandle {
     /// Returns this node's disk usage and limits.
     pub fn space(&self) -> SpaceUse {
         self.parts.writes.space()
+    }
+
+    /// Returns how much space to free on this member's disk.
+    pub fn missing_space(&self) -> MissingSpace {
+        self.parts.writes.missing_space()
+    }
+
+    /// Returns the least space limit that a new member must have.
+    pub(in crate::actors) fn limit_required(&self) -> u64 {
+        self.parts.writes.limit_required()
     }
 
     /// Returns the limits that can make the leader refuse a write.

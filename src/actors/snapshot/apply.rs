@@ -159,7 +159,7 @@ impl Inbox {
                 let (incoming, load) =
                     (self.incoming.clone(), loader.stream(&head).await.map_err(refusal)?);
                 blocking(move || parts::remove_all(&incoming)).await.map_err(unwritable)?;
-                self.check_space(head.size_bytes.saturating_sub(load.loaded_bytes())).await?;
+                self.make_space(head.size_bytes.saturating_sub(load.loaded_bytes())).await?;
                 load
             }
         };
@@ -259,6 +259,18 @@ impl Inbox {
             Some(it) if it.vote.term > vote.term => Err(PeerRefusal::StaleVote { known: it.vote }),
             _ => Ok(()),
         }
+    }
+
+    /// Refuses a stream whose remaining `bytes` do not fit beside the state, even without the reserve.
+    async fn make_space(&mut self, bytes: u64) -> Outcome<()> {
+        let state = self.raft.state().clone();
+        let missing = blocking(move || state.make_space_for_snapshot(bytes)).await;
+        let missing @ 1.. = missing.map_err(refusal)? else { return Ok(()) };
+        self.raft.note_missing_space(missing);
+        let reason = format!(
+            "the snapshot does not fit: it has {bytes} bytes, and {missing} more must be free"
+        );
+        Err(PeerRefusal::Storage { reason })
     }
 
     async fn check_space(&mut self, bytes: u64) -> Outcome<()> {

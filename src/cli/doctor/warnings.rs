@@ -15,6 +15,7 @@ use crate::types::archive::ArchiveStatus;
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
+use crate::types::space::MissingSpace;
 
 pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Finding> {
     let current = survey.member_statuses().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
@@ -56,6 +57,7 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             .map(|it| (name, is_leader, it.archive.clone()));
         let incidents = conditions.iter().flat_map(|it| &it.archive_incidents);
         let incidents = Vec::from_iter(incidents.map(|incident| of_incident(name, incident)));
+        let disk = conditions.as_ref().and_then(|it| of_missing_space(name, it.missing_space));
         let conditions = conditions
             .filter(|_| is_leader)
             .map(|it| of_conditions(&it, survey))
@@ -71,6 +73,7 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             archive,
             backups
                 .into_iter()
+                .chain(disk)
                 .chain(trust)
                 .chain(moves)
                 .chain(conditions)
@@ -85,6 +88,21 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
         .flatten()
         .chain(of_archives(&Vec::from_iter(archives.into_iter().flatten())))
         .collect()
+}
+
+fn of_missing_space(name: &str, missing: MissingSpace) -> Option<Finding> {
+    let needs = |bytes: u64| format!("{name} needs {} MiB more", bytes.div_ceil(1 << 20));
+    let advice = "free that much space on its disk, or delete keys";
+    match (missing.replication_bytes, missing.maintenance_bytes) {
+        (0, 0) => None,
+        (0, bytes) => {
+            let found = needs(bytes) + " for a snapshot, a defragmentation or a large delete";
+            Some(Finding::warning("space", found, advice))
+        }
+        (bytes, _) => {
+            Some(Finding::failed("space", needs(bytes) + " to follow the leader", advice))
+        }
+    }
 }
 
 fn of_incident(name: &str, incident: &str) -> Finding {

@@ -109,5 +109,6 @@ pub fn limit_on(config: &NodeConfig, total: u64, free: u64) -> u64 {
     let options = state_options(config);
     let (quota, map, log_max) = (options.quota_bytes, options.map_bytes, options.log_bytes_max);
     let log_overhead = overhead_bytes(total);
-    divide(&Usage { total, free, quota, map, log_max, log_overhead, ..Usage::default() }).limit
+    divide(&Usage { total, free, quota, map, log_max, log_overhead, ..Usage::default() })
+        .limit_with_copies()
 }

@@ -103,6 +103,19 @@ impl LogStore {
         self.running.core.lock().committed.map_or(0, |committed| committed.index)
     }
 
+    /// Returns the last entry that is known to be committed, if `vote` is still this node's vote.
+    /// The leader of that vote has the entry, because no later leader can have reported it.
+    pub(crate) fn committed_under(&self, vote: &Vote) -> Option<RaftLogId> {
+        let state = self.running.core.lock();
+        state.committed.filter(|_| state.vote.as_ref().map(vote_from_openraft) == Some(*vote))
+    }
+
+    /// Returns about how much space the entries after `index` take, including unwritten ones.
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        let core = &self.running.core;
+        core.queued_bytes() as u64 + core.segments.bytes_after(index)
+    }
+
     /// Records that the node has received all lost entries again. Durable on return.
     pub async fn clear_loss(&self) -> Result<(), Arc<StorageError>> {
         match self.running.core.clear_loss().map_err(Arc::new)?.await {

@@ -15,6 +15,7 @@ use super::maintenance::scrub;
 use super::memory::deletes::StagedDeletes;
 use super::options::StateOptions;
 use super::read::view::View;
+use super::records::epoch::EpochDirectory;
 use super::shared::head::Applied;
 use super::shared::pins::HistoryPins;
 use super::shared::space::{Space, check_fits, measure};
@@ -225,7 +226,9 @@ impl StateStore {
     pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
         blocking(move || {
-            if is_initialized(core.directory().path()) {
+            let is_loading =
+                EpochDirectory::staging(&core.directory().state_path()).path().exists();
+            if is_initialized(core.directory().path()) && !is_loading {
                 reserve::ensure_reserved(core.directory().path());
             }
             let space = core.space(0);
@@ -251,32 +254,33 @@ impl StateStore {
         Some(removable_revision(revision.min(position.revision), &position.deletes))
     }
 
-    /// Returns how many keys of `ranges` can be deleted before their tombstones fill the disk, and
-    /// whether those are all of them. Returns `None` if any delete fits.
+    /// Returns how many keys of `ranges` can be deleted before their tombstones take
+    /// `growable` bytes, and whether those are all of them. Returns `None` if any delete fits.
     ///
     /// # Errors
     /// The state could not be read.
     pub async fn count_deletable(
         &self,
-        ranges: Vec<KeyRange>,
+        ranges: &[KeyRange],
+        growable: u64,
     ) -> Result<Option<(u64, bool)>, StorageError> {
-        let (space, core) = (self.space(0), self.core.clone());
-        if budget::delete_growth_max(space.used_bytes) <= space.budget.growable {
+        if budget::delete_growth_max(self.space(0).used_bytes) <= growable {
             return Ok(None);
         }
+        let (core, ranges) = (self.core.clone(), ranges.to_vec());
         blocking(move || {
             let ((view, _), mut keys, mut bytes) = (core.view()?, 0, 0);
             for range in ranges.iter().filter(|range| !range.is_empty()) {
                 view.scan(range, view.revision(), &Visits::unlimited(), &mut |key, _| {
                     bytes += budget::delete_growth(key.len());
-                    if bytes > space.budget.growable {
+                    if bytes > growable {
                         return ControlFlow::Break(());
                     }
                     keys += 1;
                     ControlFlow::Continue(())
                 })?;
             }
-            Ok(Some((keys, bytes <= space.budget.growable)))
+            Ok(Some((keys, bytes <= growable)))
         })
         .await
     }
@@ -287,6 +291,12 @@ impl StateStore {
     /// They do not fit.
     pub fn check_space(&self, bytes: u64) -> Result<(), StorageError> {
         check_fits(self.core.directory().path(), bytes, u64::MAX)
+    }
+
+    /// Releases the reserve if a snapshot of `bytes` needs it. Returns how much more space to free,
+    /// which is 0 if the snapshot can be tried. Blocks.
+    pub(crate) fn make_space_for_snapshot(&self, bytes: u64) -> Result<u64, StorageError> {
+        reserve::release_for_snapshot(self.core.directory().path(), bytes)
     }
 
     /// How long the last step of a staged delete took to be applied.

@@ -34,6 +34,9 @@ declare! {
          the disk's share.";
     NO_SPACE[] = gauge("chainfire_no_space", Unit::Count)
         "1 if this member is full. The leader then refuses writes that add data.";
+    DISK_MISSING_BYTES[purpose] = gauge("chainfire_disk_missing_bytes", Unit::Bytes)
+        "Disk space to free for this member to follow the leader (replication), or for a snapshot, \
+         a defragmentation or a large delete (maintenance).";
     STAGED_DELETES[] = gauge("chainfire_staged_deletes", Unit::Count)
         "Deletes of many keys that are visible and still being written out.";
     HISTORY_REVISIONS[] = gauge("chainfire_history_revisions", Unit::Count)

@@ -71,6 +71,11 @@ impl RaftSnapshots {
         consecutive.map(|(entry, _)| crate::consensus::entry_from_openraft(entry)).collect()
     }
 
+    /// Records that a snapshot did not fit, and how much space was missing.
+    pub(in crate::actors) fn note_missing_space(&self, bytes: u64) {
+        self.replication.note_missing_space(bytes);
+    }
+
     /// Returns this node's identity.
     pub(in crate::actors) fn node(&self) -> &NodeDescription {
         self.engine.node()

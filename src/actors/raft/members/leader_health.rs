@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{MembershipView, RaftMembers};
 use crate::failpoint::{Fault, planted};
+use crate::storage::budget::is_ample;
 use crate::types::{NodeId, NodeRole};
 
 /// How often a leader checks its own health.
@@ -100,14 +101,13 @@ impl RaftMembers {
             let unwritten = (appended.0.elapsed() >= WRITE_MAX).then_some(appended.1);
             let is_stalled = (mark.0.elapsed() >= STALL_MAX || unwritten.is_some())
                 && !planted(Fault::HungLeaderStays);
-            let space = self.engine.state().space(0);
-            // A quota is excluded, because all members reach it together.
-            let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
             // A stalled member cannot remove history, so its size says nothing about the others.
-            let needed_bytes = if is_stalled { 0 } else { space.used_bytes };
+            let (candidates, needed_bytes) =
+                if is_stalled { (view.successors(me), 0) } else { self.with_more_space(&view) };
             if self.engine.is_leader()
-                && (is_stalled || is_short)
-                && let Some(successor) = self.successor(mark.1, unwritten, needed_bytes).await
+                && !candidates.is_empty()
+                && let Some(successor) =
+                    self.successor(&candidates, mark.1, unwritten, needed_bytes).await
             {
                 let reason =
                     if is_stalled { "storage is stalled" } else { "the disk is nearly full" };
@@ -121,16 +121,32 @@ impl RaftMembers {
         }
     }
 
+    /// Returns the voters that might accept a put or a delete for which this leader has no space,
+    /// and the size of the state.
+    fn with_more_space(&self, view: &MembershipView) -> (Vec<NodeId>, u64) {
+        let (space, registry) = (self.engine.state().space(0), self.node_registry());
+        // A quota is excluded, because all members reach it together.
+        let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
+        let is_tight = space.budget.maintenance_missing > 0;
+        let has_ample = |node: &NodeId| {
+            registry.space.get(node).is_some_and(|it| is_ample(it, space.stored_bytes))
+        };
+        let mut voters = view.successors(self.engine.node().node_id);
+        voters.retain(|node| is_short || is_tight && has_ample(node));
+        (voters, space.used_bytes)
+    }
+
     pub(super) async fn transfer_leadership(&self, successor: NodeId, reason: &str) {
         tracing::warn!(successor, reason, "transferring leadership");
         self.election.hand_over_to(successor, Instant::now() + HAND_OVER_TIMEOUT).await;
     }
 
-    /// Returns the healthy voter with free space that has applied the most, and at least the entry
-    /// `least`. It must also have the entry `unwritten` on its disk, and a limit above
+    /// Returns the healthy candidate with free space that has applied the most, and at least the
+    /// entry `least`. It must also have the entry `unwritten` on its disk, and a limit above
     /// `needed_bytes`.
     async fn successor(
         &self,
+        candidates: &[NodeId],
         least: u64,
         unwritten: Option<u64>,
         needed_bytes: u64,
@@ -142,6 +158,7 @@ impl RaftMembers {
             let has_space = !status.space.is_short() && status.space.limit_bytes > needed_bytes;
             let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
+                && candidates.contains(&status.node_id)
                 && successors.contains(&status.node_id)
                 && status.role == NodeRole::Follower
                 && status.applied_index >= least

@@ -8,10 +8,10 @@
 mod acknowledged;
 mod distance;
 mod followers;
+mod full_disk;
 mod network;
 mod pacing;
 mod pipeline;
-mod replay;
 mod window;
 
 use std::sync::Arc;
@@ -44,14 +44,15 @@ pub struct Replication {
     leads_since: Mutex<Option<Instant>>,
     /// Each append in flight holds a read lock. Installing a snapshot holds the write lock.
     install_gate: RwLock<()>,
-    replay: replay::Replay,
+    /// The last time that this follower had no space for what the leader sent.
+    pause: Mutex<Option<full_disk::Pause>>,
 }
 
 impl Replication {
     /// `acknowledged` is what the engine's [`Network`] records.
     pub fn new(engine: Arc<Engine>, acknowledged: AllAcknowledged) -> Self {
-        let (commit_waiters, leads_since, install_gate, replay) = Default::default();
-        Self { engine, acknowledged, commit_waiters, leads_since, install_gate, replay }
+        let (commit_waiters, leads_since, install_gate, pause) = Default::default();
+        Self { engine, acknowledged, commit_waiters, leads_since, install_gate, pause }
     }
 
     /// Asks the leader to send each new commit index immediately, until the result is dropped.
@@ -92,10 +93,6 @@ impl Replication {
 
     /// Passes an append or a heartbeat to openraft.
     async fn append_all(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
-        // The member falls behind but stays up, instead of stopping at a failed write.
-        if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
-            return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });
-        }
         // Otherwise each retry by the leader lets the member catch up from memory, just often
         // enough to pass its health checks and keep its clients.
         if !request.entries.is_empty() && self.engine.log().is_stalled() {

@@ -153,7 +153,14 @@ impl PeerNetwork {
         limit: Duration,
     ) -> Result<AppendResult<TypeConfig>, PeerCallError> {
         let sent = self.acknowledged.record_sent(rpc);
-        let response = lane.append(append_request(rpc), limit).await?;
+        let mut request = append_request(rpc);
+        // A new leader names no commit index until its first entry commits. A follower with little
+        // space may have to apply and purge the earlier entries before it can write that one.
+        if request.leader_commit.is_none() {
+            let committed = self.log.committed_under(&request.vote);
+            request.leader_commit = committed.as_ref().map(log_id_from_openraft);
+        }
+        let response = lane.append(request, limit).await?;
         if let AppendResponse::Success { awaits_commits } = response {
             self.acknowledged.urgency.set_has_waiters(awaits_commits);
         }
@@ -327,7 +334,9 @@ impl PeerNetwork {
         let exchanged = self.exchange(&lane, &rpc, limit).await;
         match &exchanged {
             Ok(_) => window.answered(bytes, sent_at.elapsed()),
-            Err(PeerCallError::Lost { .. }) => window.lost(bytes),
+            Err(
+                PeerCallError::Lost { .. } | PeerCallError::Refused(PeerRefusal::Storage { .. }),
+            ) => window.lost(bytes),
             Err(_) => {}
         }
         match exchanged {

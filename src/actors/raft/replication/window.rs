@@ -60,7 +60,7 @@ impl Window {
         }
     }
 
-    /// Records that an append of `bytes` timed out.
+    /// Records that an append of `bytes` timed out, or that the follower could not write it.
     pub(super) fn lost(&self, bytes: usize) {
         if bytes > 2 * BYTES_MIN {
             self.0.fetch_min((bytes / 8).max(BYTES_MIN), Relaxed);

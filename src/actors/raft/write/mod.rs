@@ -16,6 +16,7 @@ mod queue;
 mod scans;
 mod space;
 mod space_reports;
+mod tombstones;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -1,11 +1,9 @@
 //! Checks that there is space for a write, by the rule in `storage::budget`. The leader decides
 //! before the command enters the log, so a rejected write is never applied.
 //!
-//! A write that adds data first waits, because a compaction may be in progress. A delete is
-//! rejected only if its tombstones would fill the disk, which cannot happen to a state within its
-//! limit.
+//! A write that adds data first waits, because a compaction may be in progress.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,16 +14,15 @@ use crate::failpoint::{Fault, planted};
 use crate::storage::budget::{self, is_near};
 use crate::sync::Mutex;
 use crate::types::etcd_records::Alarm;
-use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
-use crate::types::space::{SpaceCause, SpaceLimit, SpaceReport, SpaceReports};
-use crate::types::{
-    KeyRange, LogOperation, NodeId, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest,
-};
+use crate::types::space::{MissingSpace, SpaceCause, SpaceLimit, SpaceReport, SpaceReports};
+use crate::types::{LogOperation, NodeId, RequestError, SpaceUse};
 
 /// How often a node measures its space.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shorter interval while a state that is near a limit is changing.
 const MEASURE_INTERVAL_URGENT: Duration = Duration::from_millis(100);
+/// How often a lack of space for maintenance is logged.
+const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 /// How long after space has run out writes wait for more before they are rejected.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often a waiting write checks again.
@@ -39,8 +36,11 @@ pub(super) struct Limits(Mutex<KnownLimits>);
 
 #[derive(Debug, Default)]
 struct KnownLimits {
-    /// The reports of the other members.
+    /// The reports of the members, including this one.
     reports: SpaceReports,
+    voters: BTreeSet<NodeId>,
+    /// This leader and the members that respond to it. Empty on a follower.
+    present: BTreeSet<NodeId>,
     /// The limit that follows from them.
     cluster: Option<SpaceLimit>,
     /// The reports that this leader has received. They cannot commit if most disks are full.
@@ -51,11 +51,22 @@ struct KnownLimits {
     is_logged: bool,
 }
 
+impl KnownLimits {
+    fn present_reports(&self) -> impl Iterator<Item = (&NodeId, &SpaceReport)> {
+        self.reports.iter().filter(|(node, _)| self.present.contains(node))
+    }
+
+    /// Returns the reports of the members that are waiting for a snapshot to fit.
+    fn paused(&self) -> impl Iterator<Item = &SpaceReport> {
+        self.present_reports().map(|(_, report)| report).filter(|it| it.paused_at.is_some())
+    }
+}
+
 /// A limit that the leader's state has reached, or that its next flush may exceed.
 struct Shortage {
     limit: SpaceLimit,
     used_bytes: u64,
-    /// When the limit was reached, if it was.
+    /// When the limit was reached. It is `None` if a flush or another leader may end the shortage.
     since: Option<Instant>,
 }
 
@@ -65,6 +76,7 @@ impl Writes {
         let (mut server, mut applied) = (self.engine.server().clone(), None);
         let state = self.engine.state();
         let (mut registry, mut unrecorded) = (state.node_registry(), SpaceReports::new());
+        let mut warned: Option<Instant> = None;
         loop {
             server.update();
             registry.mark_unchanged();
@@ -75,6 +87,14 @@ impl Writes {
                 tracing::debug!(%error, "cannot measure the free space");
                 false
             });
+            let missing_bytes = self.missing_space().maintenance_bytes;
+            if missing_bytes > 0 && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                warned = Some(Instant::now());
+                tracing::warn!(
+                    missing_bytes,
+                    "too little disk space for a snapshot, a defragmentation or a large delete"
+                );
+            }
             unrecorded = self.unrecorded_reports().await;
             self.note_reports(&unrecorded);
             let waits =
@@ -94,43 +114,79 @@ impl Writes {
 
     fn note_reports(&self, unrecorded: &SpaceReports) {
         let (view, me) = (self.members.view(), self.engine.node().node_id);
-        let mut reports = unrecorded.clone();
+        let (own, mut reports) = (self.own_report(), unrecorded.clone());
         reports.extend(&self.engine.node_registry().space);
         let mut known = self.limits.0.lock();
         known
             .received
             .retain(|_, (_, at)| view.is_leader && at.elapsed() < RECEIVED_REPORT_AGE_MAX);
         reports.extend(known.received.iter().map(|(node, (report, _))| (*node, *report)));
-        reports.retain(|node, _| *node != me && view.contains(*node));
+        reports.insert(me, own);
+        reports.retain(|node, _| *node == me || view.contains(*node));
         if planted(Fault::AbsentDiskIgnored) {
             reports.retain(|node, _| view.alive.contains(node));
         }
         known.cluster = budget::cluster_limit(&reports, &view.voters(), &view.alive);
-        known.reports = reports;
+        (known.reports, known.voters, known.present) = (reports, view.voters(), view.alive);
+    }
+
+    /// Returns the revision to compact at, if history must be compacted to free space. The limits
+    /// of a learner stop no write, so they cost no history.
+    pub fn revision_to_compact(&self) -> Option<u64> {
+        let is_voter = self.limits.0.lock().voters.contains(&self.engine.node().node_id);
+        self.engine.state().revision_to_compact(self.history_limit()).filter(|_| is_voter)
     }
 
     /// Returns the size at which history is compacted to free space, in addition to this member's
     /// capacity. On the leader, that is the lowest limit that the current data are within.
-    pub fn history_limit(&self) -> u64 {
+    fn history_limit(&self) -> u64 {
         let space = self.engine.state().space(0);
         self.lowest_limit(space.stored_bytes.saturating_sub(space.history_bytes).max(1))
     }
 
-    /// Returns the lowest limit of a member that is at least `bytes_min`, if this node leads.
+    /// Returns the lowest limit of the cluster or of a paused member that is at least `bytes_min`,
+    /// if this node leads.
     fn lowest_limit(&self, bytes_min: u64) -> u64 {
-        let (own, is_leader) = (self.engine.state().space(0).budget.limit, self.engine.is_leader());
-        let known = self.limits.0.lock();
-        let others = known.reports.values().flat_map(|it| [it.limit_bytes, it.capacity_bytes]);
-        others.chain([own]).filter(|it| is_leader && *it >= bytes_min).min().unwrap_or(u64::MAX)
+        let (is_leader, known) = (self.engine.is_leader(), self.limits.0.lock());
+        let limits =
+            known.paused().map(|it| it.limit_bytes).chain(known.cluster.map(|it| it.bytes));
+        limits.filter(|it| is_leader && *it >= bytes_min).min().unwrap_or(u64::MAX)
     }
 
-    /// Returns the last entry that a member has no space to replay, although a snapshot would fit.
+    /// Returns the last entry that a member has no space to write, although a snapshot would fit.
     pub fn unreplayable_index(&self) -> Option<u64> {
         let stored = self.engine.state().space(0).stored_bytes;
         let known = self.limits.0.lock();
-        let fitting =
-            known.reports.values().filter(|it| budget::snapshot_fits(stored, it.limit_bytes));
-        fitting.filter_map(|report| report.paused_at).max()
+        known.paused().filter(|it| stored <= it.limit_bytes).filter_map(|it| it.paused_at).max()
+    }
+
+    /// Returns how many bytes of tombstones fit on this leader and on a majority, and the member
+    /// that sets that bound.
+    pub(super) fn growable(&self) -> (u64, NodeId) {
+        let (space, me) = (self.engine.state().space(0), self.engine.node().node_id);
+        let (own, known) = ((space.budget.growable, me), self.limits.0.lock());
+        let others =
+            known.present_reports().filter(|it| *it.0 != me && known.voters.contains(it.0));
+        let others = others.map(|(node, it)| (budget::growable(it, space.used_bytes), *node));
+        budget::of_majority(others.chain([own]), known.voters.len()).map_or(own, |it| it.min(own))
+    }
+
+    /// Returns the least limit that a new member must have: the size of the data. A member that is
+    /// about as large as the others may also join a full cluster.
+    pub fn limit_required(&self) -> u64 {
+        let used = self.engine.state().space(0).used_bytes;
+        let known = self.limits.0.lock();
+        let voting = known.reports.iter().filter(|(node, _)| known.voters.contains(node));
+        let capacities = voting.map(|(_, report)| report.capacity_bytes);
+        capacities.map(|it| it - it / super::space_reports::TOLERANCE_PARTS).fold(used, u64::min)
+    }
+
+    /// Returns how much space to free on this member's disk.
+    pub fn missing_space(&self) -> MissingSpace {
+        MissingSpace {
+            replication_bytes: self.replication.pause().map_or(0, |pause| pause.missing_bytes),
+            maintenance_bytes: self.engine.state().space(0).budget.maintenance_missing,
+        }
     }
 
     /// Returns this node's space usage. A leader reports itself as full whenever it rejects writes,
@@ -211,72 +267,34 @@ impl Writes {
             sleep(WAIT_POLL).await;
         }
         let Some(operation) = operation.base() else { return Ok(()) };
-        self.check_tombstones(operation).await
+        self.check_tombstones(operation, deadline).await
     }
 
     fn shortage(&self) -> Option<Shortage> {
         let space = self.engine.state().space(self.proposals.pending_bytes());
         let (own, alarm) = (space.budget.report().limit(self.engine.node().node_id), self.alarm());
         let mut known = self.limits.0.lock();
-        let limit = alarm.or(known.cluster.filter(|it| it.bytes < own.bytes)).unwrap_or(own);
-        let is_full = space.used_bytes >= limit.bytes;
+        let used_bytes = space.used_bytes;
+        let cluster = alarm.or(known.cluster).unwrap_or(own);
+        let is_full = used_bytes >= cluster.bytes;
         known.full_since = is_full.then(|| known.full_since.unwrap_or_else(Instant::now));
         known.is_logged &= is_full;
-        let shortage = Shortage { limit, used_bytes: space.used_bytes, since: known.full_since };
+        let since = known.full_since;
         drop(known);
-        (is_full || self.engine.state().flush_if_near(space.used_bytes, limit.bytes))
-            .then_some(shortage)
-    }
-
-    /// Rejects a delete whose tombstones do not fit on this disk, because it could neither finish
-    /// nor be undone.
-    async fn check_tombstones(&self, operation: &Operation) -> Result<(), RequestError> {
-        let mut ranges = Vec::new();
-        match operation {
-            Operation::DeleteRange(request) => ranges.push(request.range.clone()),
-            Operation::Txn(request) => deleted_ranges(request, &mut ranges),
-            _ => {}
-        }
-        if ranges.is_empty() {
-            return Ok(());
-        }
-        let state = self.engine.state();
-        let counted = Box::pin(state.count_deletable(ranges)).await;
-        let Some((keys, all_fit)) = counted.map_err(|error| self.engine.unreadable(&error))? else {
-            return Ok(());
-        };
-        let is_deleting = !state.staged_deletes().borrow().open.is_empty();
-        if is_deleting && (keys > DELETE_KEYS_AT_ONCE_MAX || !all_fit) {
-            let reason = "the disk has no space for a second large delete yet".to_owned();
-            return Err(RequestError::Unavailable { reason });
-        }
-        if all_fit {
-            return Ok(());
-        }
-        Err(RequestError::Refused {
-            reason: format!(
-                "node {} has disk space for the tombstones of only {keys} keys; delete smaller ranges \
-                 and run 'chainfire compact' after each, or add disk space",
-                self.engine.node().node_id
-            ),
-        })
-    }
-}
-
-fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
-    for operation in request.success.iter().chain(&request.failure) {
-        match operation {
-            TxnOperation::DeleteRange(delete) => ranges.push(delete.range.clone()),
-            TxnOperation::Txn(nested) => deleted_ranges(nested, ranges),
-            TxnOperation::Put(_) | TxnOperation::Range(_) => {}
-        }
+        // If only this disk is short of space, writes wait for the transfer of the leadership.
+        let limit = if is_full { cluster } else { cluster.min(own) };
+        (used_bytes >= limit.bytes || self.engine.state().flush_if_near(used_bytes, limit.bytes))
+            .then_some(Shortage { limit, used_bytes, since })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{CompactRequest, DeleteRangeRequest, KeyRange, PutRequest};
+    use crate::types::{
+        CompactRequest, DeleteRangeRequest, KeyRange, Operation, PutRequest, TxnOperation,
+        TxnRequest,
+    };
 
     #[test]
     fn deletes_and_compactions_do_not_count_as_adding_data() {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::Writes;
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::ForwardedWrite;
 use crate::types::command_format::COMMAND_FORMAT_5;
 use crate::types::space::{SpaceCause, SpaceReport, SpaceReports};
@@ -23,7 +24,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member that is behind assumes that its last committed report is its record.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The space on a disk changes all the time, so less than this share of it is not reported.
-const TOLERANCE_PARTS: u64 = 32;
+pub(super) const TOLERANCE_PARTS: u64 = 32;
+/// Near its limit, a member reports every change of more than this many bytes.
+const TOLERANCE_BYTES_MIN: u64 = 1 << 20;
 
 impl Writes {
     /// Keeps this member's record up to date. Runs until the state store closes.
@@ -34,7 +37,10 @@ impl Writes {
             let (report, applied) = (self.own_report(), registry.borrow().space.get(&me).copied());
             committed.take_if(|(it, at)| Some(*it) == applied || at.elapsed() > REPEAT_INTERVAL);
             let recorded = committed.map(|(report, _)| report).or(applied);
-            if !recorded.is_some_and(|it| is_current(&it, &report)) && self.members.has_joined() {
+            let used = self.engine.state().space(0).used_bytes;
+            if !recorded.is_some_and(|it| is_current(&it, &report, used))
+                && self.members.has_joined()
+            {
                 let write = ForwardedWrite::of_cluster(LogOperation::ReportSpace((me, report)));
                 // Boxed, because the task would otherwise keep its size for the life of the node.
                 match Box::pin(self.propose(&write, Instant::now() + ATTEMPT_TIMEOUT)).await {
@@ -47,8 +53,15 @@ impl Writes {
     }
 
     pub(super) fn own_report(&self) -> SpaceReport {
-        let paused_at = self.replication.paused_at();
-        SpaceReport { paused_at, ..self.engine.state().space(0).budget.report() }
+        let budget = self.engine.state().space(0).budget;
+        match self.replication.pause().filter(|_| !planted(Fault::FullFollowerStaysBehind)) {
+            Some(pause) => SpaceReport {
+                limit_bytes: budget.snapshot_max,
+                paused_at: Some(pause.index),
+                ..budget.report()
+            },
+            None => budget.report(),
+        }
     }
 
     /// Returns the space of the members that have no record and respond, if this node leads.
@@ -63,12 +76,14 @@ impl Writes {
 }
 
 /// Returns whether a record is close enough to the present report.
-fn is_current(recorded: &SpaceReport, report: &SpaceReport) -> bool {
+fn is_current(recorded: &SpaceReport, report: &SpaceReport, used: u64) -> bool {
     let is_close = |old: u64, new: u64| old.abs_diff(new) <= old / TOLERANCE_PARTS;
     let (old, new) = (recorded.capacity_bytes, report.capacity_bytes);
     (recorded.cause, recorded.paused_at) == (report.cause, report.paused_at)
         && (old == new || report.cause == SpaceCause::Disk && is_close(old, new))
         && is_close(recorded.limit_bytes, report.limit_bytes)
+        && recorded.limit_bytes.abs_diff(report.limit_bytes)
+            <= TOLERANCE_BYTES_MIN.max(report.limit_bytes.abs_diff(used) / 4)
 }
 
 /// Derives a report from a status, which shows a member's capacity only once it is reached.

@@ -237,7 +237,8 @@ impl Converter {
     fn check_space(&mut self) -> Result<(), ConvertError> {
         let is_full = || {
             let space = self.state.space(0);
-            (space.stored_bytes >= space.budget.limit).then_some(ByteSize(space.budget.limit))
+            let limit = space.budget.limit_with_copies();
+            (space.stored_bytes >= limit).then_some(ByteSize(limit))
         };
         if is_full().is_some() {
             Handle::current().block_on(self.state.flush())?;

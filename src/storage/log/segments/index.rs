@@ -162,6 +162,12 @@ impl Index {
         self.extents.range(first..).take_while(is_wanted).cloned().collect()
     }
 
+    /// Returns the number of blocks from the extent of the entry after `index` to the end.
+    pub(super) fn blocks_after(&self, index: u64) -> u64 {
+        let first = self.extents.partition_point(|it| it.entries.end <= index + 1);
+        self.extents.get(first).map_or(0, |it| self.state.end - it.positions().start)
+    }
+
     pub(super) fn recovered(&self) -> Recovered {
         let Control { purged, last, committed, lost, .. } = self.state;
         let [purged, last, committed] =

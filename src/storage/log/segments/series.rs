@@ -17,7 +17,7 @@ use crate::storage::log::block::{BLOCK_BYTES, BlockFormat};
 use crate::storage::log::entry_layout;
 use crate::storage::log::record::{Item, take_item};
 use crate::storage::log::recovered::{LostRecord, Recovered};
-use crate::storage::{StorageError, durable_file};
+use crate::storage::{StorageError, durable_file, reserve};
 use crate::sync::Mutex;
 use crate::types::LogId;
 
@@ -163,6 +163,11 @@ impl Segments {
         (index.entries().count() as u64, bytes, (files.end - files.start) * segment_bytes)
     }
 
+    /// Returns about how much space the entries after `index` take.
+    pub(in crate::storage::log) fn bytes_after(&self, index: u64) -> u64 {
+        self.series.lock().index.blocks_after(index) * BLOCK_BYTES as u64
+    }
+
     /// Plans a read of `range`, or of as many entries from its start as fit into `bytes_max`.
     pub(in crate::storage::log) fn plan(&self, range: Range<u64>, bytes_max: usize) -> PlannedRead {
         self.plan_in(&mut self.series.lock(), range, bytes_max)
@@ -251,12 +256,14 @@ impl Segments {
         }
         let is_intact =
             |path: &Path| path.metadata().is_ok_and(|it| it.len() == layout.segment_bytes());
+        let keeps_spares = reserve::has_plenty(disk_space(&layout.directory)?);
+        let spares_max = if keeps_spares { SPARE_SEGMENTS_MAX } else { 1 };
         for segment in purged {
             crash_point("log.recycle");
             let path = layout.path(segment);
             // Never reuse the segment in which the log started, because recovery may have skipped
             // corruption in it.
-            if files.end - layout.segment(state.end) <= SPARE_SEGMENTS_MAX
+            if files.end - layout.segment(state.end) <= spares_max
                 && segment != self.first_segment
                 && layout.positions(segment).start >= stamped_from
                 && is_intact(&path)

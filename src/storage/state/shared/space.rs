@@ -74,6 +74,8 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
     let mut on_disk = |names: &[&str]| -> u64 {
         names.iter().map(|name| bytes_on_disk(&directory.join(name), &mut seen)).sum()
     };
+    let node = core.directory().identity().node_id;
+    let recorded = core.node_registry().borrow().space.get(&node).copied();
     let usage = Usage {
         total: disk.total_bytes,
         free: disk.free_bytes,
@@ -95,6 +97,7 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
         log_max: options.log_bytes_max.min(disk_space(&directory.join(LOG))?.total_bytes / 8),
         quota: options.quota_bytes,
         map: stats.map_bytes,
+        recorded_capacity: recorded.map_or(0, |report| report.capacity_bytes),
     };
     history.limit_tombstones(progress, usage.state_used);
     let (history_bytes, tombstone_bytes) = history.stored(progress);

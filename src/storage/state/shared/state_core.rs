@@ -319,10 +319,12 @@ impl StateCore {
         if self.control.is_stopping() { Err(StorageError::ShutDown) } else { Ok(()) }
     }
 
-    /// Returns whether the unflushed changes exceed their memory limit.
+    /// Returns whether the unflushed changes exceed their memory limit, or their flush might not
+    /// fit on the disk if they grew further.
     pub(crate) fn is_full(&self) -> bool {
         let bytes = self.unflushed_bytes();
         exceeds(bytes, self.options.unflushed_bytes_max, || self.access.borrow().is_importing())
+            || bytes as u64 > self.measured_space().budget.unflushed_max
     }
 }
 

@@ -19,7 +19,7 @@ use crate::storage::state::shared::space::check_fits;
 use crate::types::snapshot_stream::StreamCursor;
 
 /// A transaction ends with the chunk that takes it beyond this many bytes of records.
-pub(crate) const TRANSACTION_BYTES: usize = 8 << 20;
+pub(crate) const TRANSACTION_BYTES: usize = crate::storage::budget::LOAD_BYTES as usize;
 /// A local copy is synced after this many pieces, because a large sync would delay those of the log.
 const SYNC_PIECES: u64 = 4;
 const THREAD_NAME: &str = "state-fill-sync";

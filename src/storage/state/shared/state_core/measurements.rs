@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use super::StateCore;
 use crate::storage::StorageError;
-use crate::storage::budget::{NEGLIGIBLE_PARTS, entries_growth, snapshot_fits};
+use crate::storage::budget::{NEGLIGIBLE_PARTS, entries_growth};
 use crate::storage::state::shared::history_count::HistoryCount;
 use crate::storage::state::shared::space::Space;
 
 /// The number of batches after a slow one that are applied off the runtime's workers.
 const OFFLOADED_BATCHES: u32 = 256;
+/// How far a flush may take the state beyond its limit. It is a small part of the disk's margin.
+const OVERSHOOT_MAX: u64 = 1 << 20;
 
 impl StateCore {
     /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
@@ -24,11 +26,11 @@ impl StateCore {
     /// near a limit. Returns whether they could take the state well beyond it.
     pub(crate) fn flush_if_near(&self, used_bytes: u64, limit: u64) -> bool {
         let (unflushed, left) = (self.unflushed_bytes() as u64, limit.saturating_sub(used_bytes));
-        let is_near = unflushed > (left / 4).max(used_bytes / NEGLIGIBLE_PARTS);
+        let is_near = unflushed > (left / 4).max(OVERSHOOT_MAX.min(used_bytes / NEGLIGIBLE_PARTS));
         if is_near {
             self.request_flush();
         }
-        is_near && !snapshot_fits(used_bytes + entries_growth(unflushed), limit)
+        is_near && entries_growth(unflushed) > left.saturating_add(OVERSHOOT_MAX.min(limit / 8))
     }
 
     /// Returns the last measurement, which does not include unflushed changes.

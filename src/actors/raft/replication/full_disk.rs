@@ -1,0 +1,105 @@
+//! Makes a follower refuse the entries that it has no space to write.
+//!
+//! The follower then falls behind, instead of stopping at a failed write. It keeps its state, its
+//! log and its vote. It resumes as soon as there is space. It also reports the entry that it lacks,
+//! and the leader sends a snapshot instead once one fits.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::Instant;
+
+use super::Replication;
+use crate::failpoint::{Fault, planted};
+use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
+use crate::storage::budget::entries_growth;
+use crate::types::LogEntryPayload;
+
+/// A shorter pause is not reported, because a flush or a purge may end it.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+
+/// A follower's wait for disk space.
+#[derive(Clone, Copy, Debug)]
+pub struct Pause {
+    /// The index of the first entry that it lacks.
+    pub index: u64,
+    /// How much space to free for it to continue.
+    pub missing_bytes: u64,
+    since: Instant,
+    is_logged: bool,
+}
+
+impl Replication {
+    /// Handles an append or a heartbeat from the leader, up to the first entry that does not fit.
+    pub async fn append(&self, mut request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
+        let Some((fitting, missing_bytes)) = self.first_unfit(&request) else {
+            return self.append_all(request).await;
+        };
+        request.entries.truncate(fitting);
+        let last = request.entries.last().map(|entry| entry.log_id);
+        // Even without entries, the leader must learn of a conflict, or it never sends a snapshot.
+        match self.append_all(request).await? {
+            AppendResponse::Success { .. } if last.is_some() => {
+                Ok(AppendResponse::PartialSuccess(last))
+            }
+            AppendResponse::Success { .. } => {
+                self.note_missing_space(missing_bytes);
+                Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() })
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Returns the current pause, if it has lasted long enough to be reported.
+    pub fn pause(&self) -> Option<Pause> {
+        let pause = (*self.pause.lock())?;
+        (pause.index == self.next_index() && pause.since.elapsed() >= PAUSE_MIN).then_some(pause)
+    }
+
+    /// Records that entries or a snapshot did not fit. The pause ends when the log advances.
+    pub fn note_missing_space(&self, missing_bytes: u64) {
+        let (index, mut pause) = (self.next_index(), self.pause.lock());
+        pause.take_if(|it| it.index != index);
+        let new = Pause { index, missing_bytes, since: Instant::now(), is_logged: false };
+        let pause = pause.get_or_insert(new);
+        pause.missing_bytes = missing_bytes;
+        if pause.since.elapsed() >= PAUSE_MIN && !std::mem::replace(&mut pause.is_logged, true) {
+            tracing::error!(
+                index,
+                missing_bytes,
+                "no space to follow the leader; free disk space here, or delete keys"
+            );
+        }
+    }
+
+    /// Returns the position of the first entry to refuse, and how much space is missing.
+    fn first_unfit(&self, request: &AppendRequest) -> Option<(usize, u64)> {
+        let first = request.entries.first()?.log_id;
+        // In this order, an entry that is applied meanwhile counts twice instead of not at all.
+        let applied = self.engine.applied_log_id().map_or(0, |log_id| log_id.index);
+        let budget = self.engine.state().space(0).budget;
+        let holds_back = planted(Fault::FollowerHoldsBack)
+            && budget.disk_limit < budget.capacity
+            && request.leader_commit.is_some_and(|committed| first.index <= committed.index);
+        if budget.writable == 0 || holds_back {
+            return Some((0, budget.margin_missing.max(1)));
+        }
+        // An entry in the log must be applied, so its changes need space as well.
+        let needed = |bytes| bytes + entries_growth(bytes);
+        let (next, mut unapplied) = (self.next_index(), self.engine.log().bytes_after(applied));
+        let new = request.entries.iter().enumerate().filter(|(_, it)| it.log_id.index >= next);
+        for (position, entry) in new {
+            if needed(unapplied) > budget.writable {
+                return Some((position, needed(unapplied)));
+            }
+            if let LogEntryPayload::Commands(commands) = &entry.payload {
+                unapplied += commands.len() as u64;
+            }
+        }
+        None
+    }
+
+    fn next_index(&self) -> u64 {
+        self.engine.raft().metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1)
+    }
+}
