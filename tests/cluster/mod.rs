@@ -57,6 +57,8 @@ mod retry;
 mod rollback;
 mod rotation;
 mod scoped;
+#[cfg(debug_assertions)]
+mod shared_disks;
 mod shutdown;
 mod signing;
 mod slow_links;

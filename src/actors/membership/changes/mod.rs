@@ -2,12 +2,13 @@
 //!
 //! `requests` dispatches operators' requests, `removal` removes and replaces members, `addresses`
 //! moves them, and `voters` changes the voter set. `rules` decides which changes are rejected
-//! (pure).
+//! (pure), from what `probe` finds out about the members.
 //!
 //! Only one change runs at a time, from its checks to its last log entry. Otherwise two removals
 //! could each preserve the quorum on their own, but lose it together.
 
 mod addresses;
+mod probe;
 mod removal;
 mod requests;
 mod rules;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 
 pub(super) use self::addresses::update_addresses;
 pub(super) use self::requests::joins;
-pub(super) use self::voters::check_quorum;
+pub(super) use self::voters::{check_quorum, check_size};
 use super::context::MembershipContext;
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;

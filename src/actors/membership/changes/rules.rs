@@ -49,7 +49,7 @@ pub(super) enum Refusal {
     Reversed { old: NodeId, new: NodeId },
     #[error("member {0} is not a voter; promote it first")]
     NotAVoter(NodeId),
-    #[error("member {0} is unreachable or untrusted; see 'chainfire doctor'")]
+    #[error("member {0} is unreachable or untrusted, or cannot write; see 'chainfire doctor'")]
     CannotLead(NodeId),
     #[error(
         "member {0} is unreachable or untrusted, so it could not vote; start it first, or give \
@@ -63,6 +63,17 @@ pub(super) enum Refusal {
          start the other voters first, or give --force to proceed, which may stop the cluster"
     )]
     NoQuorum { voters: usize, needed: usize, alive: usize },
+    #[error(
+        "the cluster would lose quorum: it would need member {0}, which responds but does not write \
+         new entries, or has no space for them; see 'chainfire doctor', or give --force to \
+         proceed, which may stop the cluster"
+    )]
+    CannotWrite(NodeId),
+    #[error(
+        "node {node} is too small for the data: its disk and its quota allow {limit_bytes} bytes, \
+         and the store uses {used_bytes}; give it more space, or delete keys and compact"
+    )]
+    TooSmall { node: NodeId, limit_bytes: u64, used_bytes: u64 },
 }
 
 /// Checks the roles of the members in a change, and returns the resulting voters. A change that has

@@ -3,19 +3,18 @@
 //! # Invariants
 //! - Each change applies to the membership on which it was decided. It is rejected if another
 //!   change came first.
-//! - No change leaves the voters without a live majority, unless an operator forces it.
+//! - No change leaves the voters without a majority that can write, unless an operator forces it.
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::probe;
 use super::rules::{self, Change, Refusal, Roles};
 use crate::actors::membership::context::{
     CHANGE_TIMEOUT, LAG_MAX, MembershipContext, has_caught_up,
 };
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
-use crate::rpc::peer::Lane;
 use crate::types::{NodeId, RequestError};
 
 /// Looks up a member by ID or by name.
@@ -45,9 +44,12 @@ pub(super) async fn check(
     let voters = rules::voters_after(change, &roles)?;
     for node in voters.difference(&roles.voters) {
         check_caught_up(&view, *node)?;
+        if !force {
+            check_size(context, *node).await?;
+        }
     }
     if let Change::Lead(node) = change {
-        if !is_alive(context, node).await {
+        if first_to_write(context, &[node]).await?.is_none() {
             return Err(Refusal::CannotLead(node).into());
         }
         check_caught_up(&view, node)?;
@@ -97,29 +99,52 @@ pub(super) fn stable_view(context: &MembershipContext) -> Result<MembershipView,
     Ok(view)
 }
 
-/// Probes each prospective voter, and checks that a majority is alive. Heartbeats are not enough: a
-/// node may have failed since its last one, and a change that cannot commit would stop the cluster.
-/// A majority must also remain without the members that are leaving.
+/// Checks that a majority of the prospective voters acknowledges a new entry, and has space for
+/// more. A change that cannot commit would stop the cluster. A majority must also remain without
+/// the members that are leaving.
 pub async fn check_quorum(
     context: &MembershipContext,
     voters: &BTreeSet<NodeId>,
     force: bool,
 ) -> Result<(), RequestError> {
-    let probes = voters.iter().map(|id| async { is_alive(context, *id).await.then_some(*id) });
-    let alive = join_all(probes).await.into_iter().flatten().collect();
+    let mut statuses = probe::trusted(context, voters).await;
     let roles = roles(context, &context.members.view());
-    Ok(rules::check_quorum(voters, &roles, &alive, force)?)
+    let check = |alive: &BTreeSet<NodeId>| rules::check_quorum(voters, &roles, alive, force);
+    let responding = statuses.keys().copied().collect();
+    check(&responding)?;
+    // If puts are refused already, the members with full disks must be able to replace themselves.
+    let is_full = context.raft.space().is_full;
+    statuses.retain(|_, it| is_full || it.space.is_full || !it.space.is_short());
+    let with_space = statuses.into_keys().collect();
+    let writing = probe::acknowledging(context, &with_space, |it| check(it).is_ok()).await?;
+    // A new voter is named first, because the change is refused unless that one writes.
+    match responding.difference(&writing).min_by_key(|node| roles.voters.contains(node)) {
+        Some(node) if check(&writing).is_err() => Err(Refusal::CannotWrite(*node).into()),
+        _ => Ok(()),
+    }
 }
 
-/// Returns whether a member responds at this moment, and may vote.
-async fn is_alive(context: &MembershipContext, node: NodeId) -> bool {
-    if node == context.raft.node().node_id {
-        return true;
+/// Rejects a node that reports too little space for the data. As a voter, it would stop all puts.
+pub async fn check_size(context: &MembershipContext, node: NodeId) -> Result<(), RequestError> {
+    let limit_bytes = probe::status(context, node).await.map(|status| status.space.limit_bytes);
+    match limit_bytes.filter(|limit| *limit < context.raft.limit_required()) {
+        Some(limit_bytes) => {
+            let used_bytes = context.raft.space().used_bytes;
+            Err(Refusal::TooSmall { node, limit_bytes, used_bytes }.into())
+        }
+        None => Ok(()),
     }
-    let members = context.members.list();
-    let Some(member) = members.iter().find(|member| member.id == node) else { return false };
-    let peer = context.members.connection(member.id, &member.peer_addr, Lane::Control);
-    peer.status(peer.quick_limit()).await.is_ok_and(|status| status.untrusted.is_empty())
+}
+
+/// Returns the first of `nodes` to acknowledge a new entry, among those that may vote.
+async fn first_to_write(
+    context: &MembershipContext,
+    nodes: &[NodeId],
+) -> Result<Option<NodeId>, RequestError> {
+    let trusted = probe::trusted(context, &nodes.iter().copied().collect()).await;
+    let trusted = trusted.into_keys().collect();
+    let writing = probe::acknowledging(context, &trusted, |it| !it.is_empty()).await?;
+    Ok(nodes.iter().copied().find(|node| writing.contains(node)))
 }
 
 pub(super) async fn change(
@@ -155,16 +180,14 @@ pub(super) async fn transfer_leadership_from(
     Err(unavailable("no member took over leadership"))
 }
 
-/// Returns the responsive voter with the longest log, other than `node`. A successor that failed to
+/// Returns a voter other than `node` that keeps up with the log. A successor that failed to
 /// take over would leave the cluster unable to write until the next election.
 pub(super) async fn successor(
     context: &MembershipContext,
     node: NodeId,
 ) -> Result<NodeId, RequestError> {
-    for candidate in context.members.view().successors(node) {
-        if is_alive(context, candidate).await {
-            return Ok(candidate);
-        }
+    if let Some(found) = first_to_write(context, &context.members.view().successors(node)).await? {
+        return Ok(found);
     }
     Err(refused(
         "no other voter is available to take over leadership; start or add one first".to_owned(),

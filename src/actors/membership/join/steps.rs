@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::plan::Outcome;
 use super::rounds::Rounds;
-use crate::actors::membership::changes::check_quorum;
+use crate::actors::membership::changes::{check_quorum, check_size};
 use crate::actors::membership::context::{CHANGE_TIMEOUT, MembershipContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::actors::snapshot::PreseedTarget;
@@ -62,6 +62,9 @@ impl MembershipContext {
             && !planted(Fault::UnseededLearner)
         {
             return outcome;
+        }
+        if let Err(error) = check_size(self, join.node_id).await {
+            return Outcome::PermanentFailure { reason: error.to_string() };
         }
         crash_point("join.before_add");
         let JoinRecord { node_id, request, .. } = join;
@@ -147,6 +150,9 @@ impl MembershipContext {
         }
         if !has_caught_up(&view, join.node_id) {
             return Outcome::Failed { reason: "the learner has fallen behind again".to_owned() };
+        }
+        if let Err(error) = check_size(self, join.node_id).await {
+            return Outcome::PermanentFailure { reason: error.to_string() };
         }
         crash_point("join.before_promote");
         let mut voters = view.voters();

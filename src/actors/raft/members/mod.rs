@@ -87,6 +87,11 @@ impl RaftMembers {
         self.command_format
     }
 
+    /// Returns how long a write of this node's log takes.
+    pub(in crate::actors) fn write_time(&self) -> Duration {
+        self.engine.log().write_time()
+    }
+
     /// Returns whether this node has recent evidence of a leader.
     pub(in crate::actors) fn has_recent_leader(&self) -> bool {
         self.election.has_recent_leader()
