@@ -87,6 +87,38 @@ async fn a_follower_whose_state_does_not_open_repairs_it_before_it_serves() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
+async fn a_corrupt_record_that_the_replay_at_startup_reads_is_repaired() {
+    const VALUE: &str = "a value that the next put returns";
+    let mut cluster = Cluster::start(3);
+    let client = cluster.client();
+    client.put("replayed", VALUE).await.expect("written");
+    cluster.wait_converged().await;
+    // A clean stop flushes the first put, and a kill leaves the others only in the log.
+    assert!(cluster.nodes[1].terminate().success());
+    cluster.nodes[1].start();
+    cluster.nodes[1].wait_ready();
+    for _ in 0..3 {
+        client.put("replayed", VALUE).prev_kv().await.expect("written");
+        cluster.wait_converged().await;
+    }
+    cluster.nodes[1].kill();
+    let path = state_file(&cluster.nodes[1].data_dir);
+    let file = OpenOptions::new().write(true).open(&path).expect("the state is there");
+    for (offset, bytes) in (0..).zip(fs::read(&path).expect("readable").windows(VALUE.len())) {
+        if bytes == VALUE.as_bytes() {
+            file.write_all_at(b"A", offset).expect("writable");
+        }
+    }
+    cluster.nodes[1].start();
+    cluster.nodes[1].wait_ready();
+    // On a slow machine every put may have been flushed, and only a read finds the damage.
+    let _may_be_refused = cluster.client_of(1).get("replayed").await;
+    wait_repaired(&cluster, 1).await;
+    check_healthy(&mut cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_corrupt_current_file_is_repaired() {
     let mut cluster = Cluster::start(3);
     fill(&cluster.client(), "before").await;

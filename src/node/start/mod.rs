@@ -23,7 +23,7 @@ use futures_util::future::BoxFuture;
 
 use super::error::StartError;
 use super::heal;
-use super::instance::{Instance, Lifetime};
+use super::instance::{Instance, Lifetime, wait_until_free};
 use crate::config::NodeConfig;
 use crate::storage::{Identity, StorageError};
 use crate::telemetry::NodeMetrics;
@@ -42,6 +42,7 @@ impl Instance {
         for _ in 0..HEALS_MAX {
             match Self::start_once(config.clone(), None, metrics.clone()).await {
                 Err(StartError::Storage(error)) if is_damaged_state(&error, config) => {
+                    wait_until_free(config.data_dir.clone()).await;
                     Box::pin(heal::heal(config, metrics, &error)).await?;
                 }
                 outcome => return outcome,

@@ -76,7 +76,21 @@ impl Prepared {
 
 impl Opened {
     /// Starts consensus, and the actors on top of it.
+    ///
+    /// Consensus first replays the log, which may be the first access to a damaged record. The error
+    /// is then that damage, so that the caller repairs the state.
     pub(super) async fn run(self) -> Result<Running, StartError> {
+        let (trust, failure) = (self.trust.clone(), self.failure.clone());
+        let path = self.storage.directory.path().to_owned();
+        Box::pin(self.start()).await.map_err(|error| {
+            let failed = failure.current().filter(|it| it.is_damaged_state(&path));
+            let reason = trust.reasons().iter().find(|it| it.reseeds()).cloned();
+            let distrusted = reason.map(|reason| StorageError::Distrusted { path, reason });
+            failed.map(StorageError::Failed).or(distrusted).map_or(error, StartError::from)
+        })
+    }
+
+    async fn start(self) -> Result<Running, StartError> {
         let (incarnations, not_recognised) = (Incarnations::new(), watch::Sender::new(None));
         let connections = self.connect_peers(&incarnations, &not_recognised);
         let data_dir = self.storage.directory.path().to_owned();
