@@ -1,19 +1,21 @@
 //! The clients of a run: the torture tests' workloads, and probes for the liveness check.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chainfire::Client;
 use chainfire::types::KeyRange;
 use chainfire_torture::endpoints::Endpoints;
-use chainfire_torture::history::{Outcome, Workload};
+use chainfire_torture::history::{Op, Outcome, Workload};
 use chainfire_torture::random::Rng;
 use chainfire_torture::workload::Worker;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
+use crate::plan::Plan;
+use crate::progress::Waiting;
 use crate::system::executor::Executor;
 use crate::system::{Nanos, scheduler};
 use crate::timeline::count;
@@ -21,19 +23,22 @@ use crate::timeline::count;
 /// Each lock client has its own machine, so that it can be paused while it holds a lock.
 pub const LOCKERS: usize = 3;
 /// The history checks treat this key as a counter: its version must equal the number of puts.
-const PROBED: &str = "c/probe";
+pub const PROBED: &str = "c/probe";
 const PROBE_EVERY: Duration = Duration::from_millis(180);
 const BULK_EVERY: Duration = Duration::from_millis(200);
 /// The total size of the large values. It is below the smallest quota.
 const BULK_BYTES: usize = 800_000;
+const PRELOADED_VALUE_BYTES: usize = 128 << 10;
 
 /// When the probes last succeeded.
 #[derive(Default)]
 pub struct Probes {
     /// When the last acknowledged put was sent.
     pub written: AtomicU64,
-    /// Like `written`, but a put that was rejected for lack of space counts too.
-    pub answered: AtomicU64,
+    /// Like `written`, but in a store that may be full, a delete after a refused put counts too.
+    pub committed: AtomicU64,
+    /// Whether the data that precede the faults are still being written.
+    pub is_preloading: AtomicBool,
     /// When each watch received its last event.
     pub events: Vec<AtomicU64>,
 }
@@ -86,7 +91,7 @@ pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot:
             let mut worker = new_worker(executor, workload, pin, 3_000, attempt_ms, rng);
             worker.cancels = workload == Workload::Set && place == 1;
             let machine = if workload == Workload::Lock { plan.slots + 1 + place } else { 0 };
-            running.push(executor.spawn(machine, worker.run()));
+            running.push(executor.spawn(machine, work(worker)));
         }
     }
     if plan.bulk_bytes > 0 {
@@ -96,11 +101,9 @@ pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot:
         ));
     }
     let events = (0..plan.members.min(3)).map(|_| AtomicU64::new(0)).collect();
-    let probes = Arc::new(Probes { events, ..Probes::default() });
-    running.push(executor.spawn(
-        0,
-        write(new_worker(executor, Workload::Set, None, 10_000, 2_000, rng), probes.clone()),
-    ));
+    let probes = Arc::new(Probes { events, is_preloading: true.into(), ..Probes::default() });
+    let prober = new_worker(executor, Workload::Set, None, 10_000, 2_000, rng);
+    running.push(executor.spawn(0, write(prober, probes.clone(), plan.clone())));
     for first in 0..probes.events.len() {
         let client = roaming(endpoints, first, 10_000, 2_000, false);
         drop(executor.spawn(0, watch(client, probes.clone(), first)));
@@ -128,21 +131,45 @@ fn pause_machine(time: Duration) {
     });
 }
 
-async fn write(mut worker: Worker, probes: Arc<Probes>) {
+/// Runs a workload, and reports how long its client goes without a success.
+async fn work(worker: Worker) {
+    // These wait for a faulty node, give up on purpose, or wait for a lease or a lock.
+    if worker.pin.is_some()
+        || worker.cancels
+        || matches!(worker.workload, Workload::Lease | Workload::Lock)
+    {
+        return worker.run().await;
+    }
+    let name = format!("client {} ({:?})", worker.id, worker.workload);
+    let mut waiting = Waiting::begin(&name);
+    let observe = |round: &[Op]| {
+        if round.iter().any(|op| op.outcome == Outcome::Ok || lacked_space(op)) {
+            waiting = Waiting::begin(&name);
+        }
+    };
+    worker.run_observed(observe).await;
+}
+
+fn lacked_space(op: &Op) -> bool {
+    op.note.as_ref().is_some_and(|it| it.contains("no space:"))
+}
+
+async fn write(mut worker: Worker, probes: Arc<Probes>, plan: Plan) {
+    for number in 0..(plan.preloaded_mib << 20) / PRELOADED_VALUE_BYTES {
+        put_large(&mut worker, number, PRELOADED_VALUE_BYTES).await;
+    }
+    probes.is_preloading.store(false, Ordering::Relaxed);
     let key = worker.world.names.key(PROBED);
     while !worker.world.stopped() {
         let sent = scheduler::now();
         if worker.put(key, "", false).await == Outcome::Ok {
             probes.written.store(sent, Ordering::Relaxed);
-            probes.answered.store(sent, Ordering::Relaxed);
-        } else if worker
-            .log
-            .last()
-            .and_then(|op| op.note.as_ref())
-            .is_some_and(|it| it.contains("no space:"))
-        {
+            probes.committed.store(sent, Ordering::Relaxed);
+        } else if plan.compacts && worker.log.last().is_some_and(lacked_space) {
             count("write refused at the quota", 1);
-            probes.answered.store(sent, Ordering::Relaxed);
+            if worker.client.delete("absent").await.is_ok() {
+                probes.committed.store(sent, Ordering::Relaxed);
+            }
         }
         sleep(PROBE_EVERY).await;
     }
@@ -160,14 +187,18 @@ async fn watch(client: Client, probes: Arc<Probes>, place: usize) {
     }
 }
 
+async fn put_large(worker: &mut Worker, number: usize, bytes: usize) {
+    let key = worker.world.names.key(&format!("p/{number}"));
+    let mut payload = worker.rng.bytes(bytes);
+    payload.iter_mut().for_each(|it| *it = b'0' + *it % 64);
+    worker.put(key, &String::from_utf8(payload).expect("ASCII"), false).await;
+}
+
 /// Overwrites keys with large values.
 async fn fill(mut worker: Worker, bytes: usize) {
     while !worker.world.stopped() {
-        let key = worker.world.names.key(&format!("p/{}", worker.rng.index(BULK_BYTES / bytes)));
-        let mut payload = worker.rng.bytes(bytes);
-        payload.iter_mut().for_each(|it| *it = b'0' + *it % 64);
-        let payload = String::from_utf8(payload).expect("ASCII");
-        worker.put(key, &payload, false).await;
+        let number = worker.rng.index(BULK_BYTES / bytes);
+        put_large(&mut worker, number, bytes).await;
         sleep(BULK_EVERY).await;
     }
     worker.world.history.lock().expect("not poisoned").append(&mut worker.log);

@@ -9,7 +9,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser};
 use tracing::level_filters::LevelFilter;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::system::isolation;
 use crate::{campaign, planted, run, timeline};
 
@@ -30,6 +30,9 @@ enum Command {
         /// The number of seeds
         #[arg(long, default_value_t = 100)]
         seeds: u64,
+        /// Skip the seeds of other scenarios
+        #[arg(long)]
+        scenario: Option<Scenario>,
         /// Begin no seed after this many real seconds
         #[arg(long)]
         seconds: Option<u64>,
@@ -37,7 +40,7 @@ enum Command {
         #[arg(long)]
         regressions: bool,
         /// Run each seed that is a multiple of this twice, and compare the timelines; 0 = none
-        #[arg(long, default_value_t = 10, value_name = "N")]
+        #[arg(long, default_value_t = 11, value_name = "N")]
         twice_every: u64,
         #[command(flatten)]
         tuning: Tuning,
@@ -100,7 +103,7 @@ impl Case {
         let mut plan = match self.outage {
             Some(hours) => Plan::outage(hours),
             None if self.calm => Plan::calm(),
-            None => Plan::draw(&mut rng),
+            None => Scenario::of(self.seed).draw(&mut rng),
         };
         plan.faults.retain(|fault| !self.without.contains(&fault.number));
         (plan, rng)
@@ -147,7 +150,7 @@ pub fn main() -> ExitCode {
 /// Returns whether all checks passed.
 fn execute(command: Command) -> io::Result<bool> {
     match command {
-        Command::Search { from, seeds, seconds, regressions, twice_every, tuning } => {
+        Command::Search { from, seeds, scenario, seconds, regressions, twice_every, tuning } => {
             let (begun, limit) =
                 (Instant::now(), seconds.map_or(Duration::MAX, Duration::from_secs));
             let known = REGRESSIONS.lines().filter(|line| regressions && !line.starts_with('#'));
@@ -155,7 +158,8 @@ fn execute(command: Command) -> io::Result<bool> {
                 .map(|line| line.split(' ').next().and_then(|it| it.parse().ok()).expect("a seed"));
             let known = known.filter(|seed| !(from..from.saturating_add(seeds)).contains(seed));
             let others = (from..from.saturating_add(seeds)).take_while(|_| begun.elapsed() < limit);
-            campaign::search(known.chain(others), twice_every, &tuning)
+            let is_wanted = |seed: &u64| scenario.is_none_or(|it| it == Scenario::of(*seed));
+            campaign::search(known.chain(others).filter(is_wanted), twice_every, &tuning)
         }
         Command::Replay { case, shrink, tuning } => replay(case, shrink, &tuning),
         Command::Planted(tuning) => planted::find_all(tuning),

@@ -2,6 +2,7 @@
 //!
 //! - `plan`: what a seed decides in advance; `run`: one run, from start to verdict
 //! - `cluster`, `clients`: the nodes with their faults and their operator, and the clients
+//! - `progress`: how long each client has waited
 //! - `space`: fills the store at the end of a run, and empties it
 //! - `system`: time, threads, network and disks
 //! - `command`, `campaign`, `planted`: many runs; `timeline`: what a run prints
@@ -20,6 +21,8 @@ mod command;
 mod plan;
 #[cfg(simulation)]
 mod planted;
+#[cfg(simulation)]
+mod progress;
 #[cfg(simulation)]
 mod run;
 #[cfg(simulation)]

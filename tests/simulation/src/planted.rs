@@ -8,7 +8,7 @@ use chainfire_torture::history::Workload;
 
 use crate::campaign::{for_each, run_case};
 use crate::command::{Case, Tuning};
-use crate::plan::{Kind, Plan};
+use crate::plan::{Kind, Plan, Scenario};
 use crate::system::{MILLISECOND, NEVER, SECOND};
 
 struct Planted {
@@ -19,7 +19,7 @@ struct Planted {
     may_trigger: fn(&Plan) -> bool,
 }
 
-const ALL: [Planted; 12] = [
+const ALL: [Planted; 16] = [
     Planted { name: "stale-read-index", seeds: 50, may_trigger: |_| true },
     Planted {
         name: "follower-vote-suffices",
@@ -75,6 +75,26 @@ const ALL: [Planted; 12] = [
         name: "silent-watch",
         seeds: 1_000,
         may_trigger: |plan| plan.has(&[Kind::Isolate, Kind::CutInbound], 12 * SECOND),
+    },
+    Planted {
+        name: "vote-ignores-lost-entries",
+        seeds: 1_000,
+        may_trigger: |plan| plan.scenario == Scenario::Damage && plan.has(&[Kind::DamageLog], 0),
+    },
+    Planted {
+        name: "follower-holds-back",
+        seeds: 1_000,
+        may_trigger: |plan| plan.scenario == Scenario::TwoFaults && plan.has(&[Kind::LowSpace], 0),
+    },
+    Planted {
+        name: "full-follower-stays-behind",
+        seeds: 400,
+        may_trigger: |plan| plan.scenario == Scenario::FullFollower,
+    },
+    Planted {
+        name: "scan-starves",
+        seeds: 400,
+        may_trigger: |plan| plan.scenario == Scenario::Queue,
     },
 ];
 

@@ -16,6 +16,10 @@ use crate::timeline::{count, print_event};
 const CANNOT_START: u8 = 1;
 const STORAGE_FAILED: u8 = 10;
 const TASKS_FAILED: [u8; 2] = [11, 12];
+/// A node keeps this share of its disk free.
+const MARGIN_PARTS: u64 = 32;
+/// More than the next flush needs, as long as no client writes large values.
+const FLUSH_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) struct Active {
     number: usize,
@@ -100,9 +104,17 @@ impl Cluster {
         if !kind.has_duration() {
             return self.strike(kind, &slots, rng);
         }
-        if kind == Kind::FullDisk {
+        if Kind::DAMAGES.contains(&kind) {
+            self.damage(kind, slots[0], rng);
+        }
+        if fills_disk(kind) {
             for slot in &slots {
-                let left_bytes = *rng.one_of(&[0, 0, 1 << 20, 8 << 20]);
+                let left_bytes = match kind {
+                    Kind::LowSpace => {
+                        free_and_needed_bytes(*slot).1 + rng.between(1 << 20, 3 << 20)
+                    }
+                    _ => *rng.one_of(&[0, 0, 1 << 20, 8 << 20]),
+                };
                 isolation::fill_disk(&disk_of(*slot).join(format!("filler-{number}")), left_bytes)
                     .expect("filled");
             }
@@ -121,6 +133,12 @@ impl Cluster {
             Target::Follower => node.slot != self.leadership.1 && node.role != Role::Removed,
             Target::Newest => Some(node.slot) == newest,
             Target::Faulty => self.is_faulty(node.slot),
+            Target::HealthyFollower => {
+                let is_healthy = !self.is_faulty(node.slot) && node.damage.copied_at.is_none();
+                is_healthy && node.slot != self.leadership.1
+            }
+            Target::Copied => node.damage.copied_at.is_some(),
+            Target::First => node.slot == 0,
             Target::Any | Target::All => true,
         };
         let slots: Vec<_> = self.nodes.iter().filter(fits).map(|node| node.slot).collect();
@@ -146,6 +164,11 @@ impl Cluster {
                     .iter_mut()
                     .filter(|it| it.slot == slot)
                     .for_each(|it| panic_in(it, rng)),
+                Kind::CopyDirectory => self
+                    .nodes
+                    .iter_mut()
+                    .filter(|it| it.slot == slot)
+                    .for_each(Node::copy_directory),
                 Kind::UpdateAddress | Kind::WrongAddress | Kind::MoveUnannounced => {
                     self.begin_move(kind, slot, rng);
                 }
@@ -159,7 +182,7 @@ impl Cluster {
         let ended: Vec<_> = self.active.extract_if(.., |fault| fault.until <= now).collect();
         for fault in &ended {
             print_event("HEAL", format_args!("#{} {:?}", fault.number, fault.kind));
-            for slot in fault.slots.iter().filter(|_| fault.kind == Kind::FullDisk) {
+            for slot in fault.slots.iter().filter(|_| fills_disk(fault.kind)) {
                 fs::remove_file(disk_of(*slot).join(format!("filler-{}", fault.number)))
                     .expect("removed");
             }
@@ -183,13 +206,28 @@ impl Cluster {
         !self.active.is_empty()
     }
 
+    /// Returns whether a node that was left little space no longer has enough to write.
+    pub(super) fn has_used_up_low_space(&self) -> bool {
+        let low = (0..self.plan.slots).filter(|slot| self.has(*slot, &[Kind::LowSpace]));
+        low.map(free_and_needed_bytes).any(|(free, needed)| free < needed)
+    }
+
+    /// Returns the longest sync that a commit may have to wait for.
+    pub fn quorum_sync_time(&self) -> Nanos {
+        let slow = self.active.iter().filter(|fault| fault.kind == Kind::SlowDisk);
+        let needed = slow.filter(|_| !self.has_healthy_majority() && self.must_commit());
+        needed.map(|fault| fault.slowness).fold(self.plan.sync_time, Nanos::max)
+    }
+
     fn faults_of(&self, slot: usize) -> impl Iterator<Item = &Active> {
         self.active.iter().filter(move |fault| fault.slots.contains(&slot))
     }
 
     pub(super) fn is_faulty(&self, slot: usize) -> bool {
-        let has_moved = |node: &Node| node.slot == slot && node.has_moved_unannounced();
-        self.faults_of(slot).next().is_some() || self.nodes.iter().any(has_moved)
+        let cannot_vote = |node: &Node| {
+            node.slot == slot && (node.has_moved_unannounced() || node.damage.is_pending)
+        };
+        self.faults_of(slot).next().is_some() || self.nodes.iter().any(cannot_vote)
     }
 
     fn has(&self, slot: usize, kinds: &[Kind]) -> bool {
@@ -197,7 +235,11 @@ impl Cluster {
     }
 
     pub(super) fn is_kept_down(&self, slot: usize) -> bool {
-        self.has(slot, &[Kind::Crash, Kind::PowerOff, Kind::Stop])
+        self.has_crashed(slot) || self.has(slot, &[Kind::Stop])
+    }
+
+    fn has_crashed(&self, slot: usize) -> bool {
+        self.has(slot, &[Kind::Crash, Kind::PowerOff]) || self.has(slot, &Kind::DAMAGES)
     }
 
     pub(super) fn apply_faults(&mut self) {
@@ -224,7 +266,7 @@ impl Cluster {
         }
         for index in 0..self.nodes.len() {
             let slot = self.nodes[index].slot;
-            if self.has(slot, &[Kind::Crash, Kind::PowerOff]) {
+            if self.has_crashed(slot) {
                 self.kill(index);
             } else if self.has(slot, &[Kind::Stop]) {
                 self.nodes[index].request_stop();
@@ -241,6 +283,16 @@ impl Cluster {
             }
         }
     }
+}
+
+fn fills_disk(kind: Kind) -> bool {
+    matches!(kind, Kind::FullDisk | Kind::LowSpace)
+}
+
+/// Returns the free space of a disk, and the free space with which its node must accept writes.
+fn free_and_needed_bytes(slot: usize) -> (u64, u64) {
+    let (free, total) = isolation::disk_space(&disk_of(slot)).expect("mounted");
+    (free, total / MARGIN_PARTS + FLUSH_BYTES_MAX)
 }
 
 /// Injects a panic into one of the node's running tasks.

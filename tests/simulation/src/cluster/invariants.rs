@@ -18,9 +18,15 @@ impl Cluster {
             if node.id.replace(id).is_some_and(|before| before != id) {
                 node.is_seeded = false;
             }
-            // No fault damages what a disk has confirmed.
+            if node.damage.is_pending && node.is_ready() {
+                node.damage.is_pending = false;
+                print_event(&node.name, "has recovered");
+                count("recovered from damage", 1);
+            }
             let reasons = handles.raft.trust().reasons();
-            if reasons.iter().any(|it| matches!(it, Distrust::LogLostEntries { .. })) {
+            if !node.damage.is_pending
+                && reasons.iter().any(|it| matches!(it, Distrust::LogLostEntries { .. }))
+            {
                 abort("lost-entries", &format!("{} reports lost log entries", node.name));
             }
             node.is_seeded |= progress.applied_index > 0;

@@ -1,5 +1,6 @@
 //! The nodes of a run and their supervision.
 
+mod damage;
 mod faults;
 mod invariants;
 mod moves;
@@ -8,9 +9,10 @@ mod operator;
 
 use std::fs;
 
+use chainfire::types::Distrust;
 use chainfire_torture::endpoints::Endpoints;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::system::executor::Executor;
 use crate::system::network::PEER_PORTS;
 use crate::system::{MILLISECOND, Nanos, isolation, scheduler};
@@ -44,7 +46,8 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(executor: Executor, endpoints: Endpoints, plan: Plan) -> Self {
         for slot in 0..plan.slots {
-            isolation::mount_disk(&disk_of(slot), plan.disk_mib).expect("mounted");
+            let mib = plan.first_disk_mib.filter(|_| slot == 0).unwrap_or(plan.disk_mib);
+            isolation::mount_disk(&disk_of(slot), mib).expect("mounted");
         }
         let initial_members: Vec<_> =
             (0..plan.members).map(|slot| format!("n{}={}", slot + 1, peer_address(slot))).collect();
@@ -115,10 +118,12 @@ impl Cluster {
         // A join may fail or time out, and is then tried again.
         let has_not_joined = matches!(node.role, Role::Joining { .. }) && matches!(code, 1 | 15);
         let has_left = is_leaving && code == REMOVED;
-        if code != 0 && !has_left && !has_not_joined && !node.excused.contains(&code) {
+        let is_excused = node.excused.contains(&code) || node.damage_explains(code);
+        if code != 0 && !has_left && !has_not_joined && !is_excused {
             abort("exit", &format!("{} exits with code {code}: {message}", node.name));
         }
         self.kill(index);
+        self.nodes[index].undo_rollback(code);
         self.nodes[index].start_at = now + RESTART_AFTER;
         if has_left {
             fs::remove_dir_all(self.nodes.remove(index).directory()).expect("removed");
@@ -177,6 +182,18 @@ impl Cluster {
             - self.healthy().filter(is_changing).count();
         2 * self.healthy().filter(is_voter).count()
             > self.nodes.iter().filter(is_voter).count() + doubtful
+    }
+
+    /// Returns whether a majority can write, even if it includes a member with a fault.
+    pub fn must_commit(&self) -> bool {
+        // A member that cannot tell which entries it lost does not vote at all.
+        let unbounded_loss = Distrust::LogLostEntries { until: None };
+        let mut running = self.nodes.iter().filter_map(Node::handles);
+        self.has_healthy_majority()
+            || self.plan.scenario == Scenario::TwoFaults
+                && !self.has_transient_faults()
+                && !self.has_used_up_low_space()
+                && !running.any(|it| it.raft.trust().reasons().contains(&unbounded_loss))
     }
 
     /// Describes each node, for a finding.

@@ -9,6 +9,7 @@ use chainfire::config::NodeConfig;
 use chainfire::types::NodeId;
 use tokio::sync::oneshot;
 
+use super::damage::Damage;
 use super::moves::Move;
 use crate::system::Nanos;
 use crate::system::executor::Executor;
@@ -51,11 +52,14 @@ pub struct Node {
     pub was_misaddressed: bool,
     /// An index up to which it has decided to purge its log, and since when that is pending.
     pub pending_purge: (u64, Nanos),
+    pub damage: Damage,
+    /// A lower quota than that of its settings, from its next start on.
+    pub quota_bytes_max: u64,
     /// Its own settings, in TOML.
     settings: String,
     /// The number of restarts. The directory is renamed for each, so that threads of an earlier
     /// process cannot reach it.
-    starts: u32,
+    pub starts: u32,
     process: Option<Process>,
 }
 
@@ -114,6 +118,8 @@ impl Node {
             moving: None,
             was_misaddressed: false,
             pending_purge: (0, now),
+            damage: Damage::default(),
+            quota_bytes_max: u64::MAX,
             settings,
             starts: 0,
             process: None,
@@ -144,6 +150,7 @@ impl Node {
     pub fn start(&mut self, executor: &mut Executor) {
         let mut config = NodeConfig::from_toml(&self.settings).expect("valid settings");
         config.data_dir = self.directory();
+        config.storage.quota_bytes = config.storage.quota_bytes.min(self.quota_bytes_max);
         let (seen, (stop, stopped)) = (Arc::<Mutex<Seen>>::default(), oneshot::channel());
         let exit = executor.spawn(machine_of(self.slot), serve(config, Arc::clone(&seen), stopped));
         self.process = Some(Process { seen, stop: Some(stop), exit });

@@ -1,5 +1,7 @@
 //! Everything that a seed determines before the run begins. This module does no I/O.
 
+mod scenarios;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use chainfire_torture::history::Workload;
 use chainfire_torture::random::Rng;
 
 use crate::system::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+pub use scenarios::Scenario;
 
 /// Faults begin between these times, except the last few.
 const FAULTS_FROM: Nanos = 3 * SECOND;
@@ -14,6 +17,9 @@ const FAULTS_UNTIL: Nanos = 45 * SECOND;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
+    pub scenario: Scenario,
+    /// Clients work for at least this long.
+    pub duration: Nanos,
     pub members: usize,
     /// The number of machines for nodes: the initial members, plus spare machines for joins.
     pub slots: usize,
@@ -24,7 +30,11 @@ pub struct Plan {
     pub bulk_bytes: usize,
     /// Whether history is compacted, so that it cannot be read back.
     pub compacts: bool,
+    /// How much is written before the faults begin.
+    pub preloaded_mib: usize,
     pub disk_mib: u64,
+    /// The disk of the first slot, if it differs.
+    pub first_disk_mib: Option<u64>,
     pub sync_time: Nanos,
     pub link_delay: Nanos,
     /// The clock drift of each slot.
@@ -84,8 +94,21 @@ pub enum Kind {
     SlowDisk,
     HungDisk,
     FullDisk,
+    /// Other files leave it little more space than it needs to write.
+    LowSpace,
     /// Writes and syncs return `EIO`.
     FailingDisk,
+    /// A crash that damages recent records of the log.
+    DamageLog,
+    /// A crash that damages the database of the state.
+    DamageState,
+    /// A crash that destroys one copy of the vote, or of the log's control file.
+    DamageMetadata,
+    CopyDirectory,
+    /// A crash, after which the directory is replaced with its copy.
+    RollBack,
+    /// Like [`Self::RollBack`], but the log stays.
+    RollBackState,
     Panic,
     WallClockJump,
     Join,
@@ -111,11 +134,18 @@ pub enum Target {
     Newest,
     /// A node that another fault already affects.
     Faulty,
+    /// A follower that no fault affects, and whose directory was not copied.
+    HealthyFollower,
+    /// The node whose directory was copied.
+    Copied,
+    /// The node in the first slot.
+    First,
     All,
 }
 
 impl Kind {
-    const ALL: [Self; 24] = [
+    /// The kinds of [`Scenario::Random`].
+    const RANDOM: [Self; 24] = [
         Self::Crash,
         Self::PowerOff,
         Self::Stop,
@@ -145,15 +175,25 @@ impl Kind {
     /// These are drawn separately, so that they are combined with every other kind.
     const MOVES: [Self; 3] = [Self::UpdateAddress, Self::WrongAddress, Self::MoveUnannounced];
 
+    pub const DAMAGES: [Self; 5] = [
+        Self::DamageLog,
+        Self::DamageState,
+        Self::DamageMetadata,
+        Self::RollBack,
+        Self::RollBackState,
+    ];
+
     fn changes_members(self) -> bool {
         matches!(self, Self::Join | Self::JoinAsLearner | Self::Remove | Self::Replace)
     }
 
     /// Returns whether it is a state of a machine, as opposed to an event.
     pub fn has_duration(self) -> bool {
-        use Kind::{Defragment, MoveLeader, Panic, ResetConnections, WallClockJump};
-        let is_event =
-            matches!(self, ResetConnections | Panic | WallClockJump | MoveLeader | Defragment);
+        use Kind::{CopyDirectory, Defragment, MoveLeader, Panic, ResetConnections, WallClockJump};
+        let is_event = matches!(
+            self,
+            ResetConnections | Panic | WallClockJump | MoveLeader | Defragment | CopyDirectory
+        );
         !is_event && !self.changes_members() && !Self::MOVES.contains(&self)
     }
 }
@@ -162,13 +202,17 @@ impl Plan {
     /// Three lightly loaded nodes with default settings and no faults, to measure the speed.
     pub fn calm() -> Self {
         Self {
+            scenario: Scenario::Random,
+            duration: 60 * SECOND,
             members: 3,
             slots: 3,
             workloads: vec![Workload::Register],
             think_ms: 400,
             bulk_bytes: 0,
             compacts: false,
+            preloaded_mib: 0,
             disk_mib: 256,
+            first_disk_mib: None,
             sync_time: MILLISECOND,
             link_delay: 300 * MICROSECOND,
             drift_ppm: vec![0; 3],
@@ -205,7 +249,7 @@ impl Plan {
         lasting.find(|it| is_fast && it.kind == Kind::SlowDisk && it.target == Target::Follower)
     }
 
-    pub fn draw(rng: &mut Rng) -> Self {
+    fn draw(rng: &mut Rng) -> Self {
         let members = *rng.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let slots = members + 2;
         let faults = faults(rng);
@@ -227,9 +271,8 @@ impl Plan {
             sync_time: *rng.one_of(&[1, 1, 2, 2, 5, 5, 10, 20, 80, 500]) * MILLISECOND,
             link_delay: *rng.one_of(&[200, 200, 500, 2_000, 10_000, 40_000]) * MICROSECOND,
             drift_ppm: (0..slots).map(|_| rng.below(2 * drift + 1) as i64 - drift as i64).collect(),
-            settings: String::new(),
             faults,
-            outage: 0,
+            ..Self::calm()
         };
         // It takes most of a run to fall behind, and another fault would restart its replication.
         if let Some(fault) = plan.slow_follower() {
@@ -248,7 +291,7 @@ impl fmt::Display for Plan {
         let Self { members, workloads, think_ms, bulk_bytes, disk_mib, drift_ppm, .. } = self;
         let (sync, delay) =
             (Duration::from_nanos(self.sync_time), Duration::from_nanos(self.link_delay));
-        writeln!(out, "{members} members, {} faults", self.faults.len())?;
+        writeln!(out, "{:?}: {members} members, {} faults", self.scenario, self.faults.len())?;
         writeln!(
             out,
             "clients: {workloads:?}, pauses of {think_ms} ms, large values of {bulk_bytes} bytes"
@@ -300,7 +343,7 @@ const QUOTA_BYTES_MIN: u64 = 3 << 20;
 /// Each seed uses only a few kinds of faults, so that each often overlaps with itself and the
 /// others.
 fn faults(rng: &mut Rng) -> Vec<Fault> {
-    let mut kinds: Vec<_> = (0..rng.between(1, 6)).map(|_| *rng.one_of(&Kind::ALL)).collect();
+    let mut kinds: Vec<_> = (0..rng.between(1, 6)).map(|_| *rng.one_of(&Kind::RANDOM)).collect();
     if rng.chance(40) {
         kinds.push(*rng.one_of(&[Kind::Join, Kind::Replace]));
     }

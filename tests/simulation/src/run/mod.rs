@@ -1,6 +1,9 @@
 //! One run, in its own process: starts the cluster and the clients, injects faults, and checks the
 //! history.
 
+mod full_follower;
+mod queue;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,17 +22,15 @@ use tokio::sync::oneshot;
 use crate::clients::{self, LOCKERS, Probes};
 use crate::cluster::Cluster;
 use crate::cluster::node::{KEY_FILE, Node, Role, client_address, machine_of};
-use crate::plan::Plan;
+use crate::plan::{Plan, Scenario};
 use crate::system::executor::Executor;
 use crate::system::machine::Machine;
 use crate::system::{MILLISECOND, NEVER, Nanos, SECOND, scheduler};
 use crate::timeline::{self, abort, count, finding, print_event};
-use crate::{archive, space};
+use crate::{archive, progress, space};
 
 /// How often the nodes are inspected.
 const STEP: Nanos = 10 * MILLISECOND;
-/// Clients work for at least this long.
-const DURATION: Nanos = 60 * SECOND;
 /// A healthy majority must serve within this time plus `PAUSE_STEPS` syncs and round trips.
 const PAUSE_MAX: Nanos = 10 * SECOND;
 const PAUSE_STEPS: u64 = 20;
@@ -37,6 +38,8 @@ const PAUSE_STEPS: u64 = 20;
 const FILL_FROM_BULK_BYTES: usize = 40_000;
 /// The disk of the voter that is away while the store is filled.
 const SMALL_DISK_MIB: u64 = 40;
+/// Its quota. A disk that shrinks does not lower the limit of the cluster by itself.
+const SMALL_QUOTA_BYTES: u64 = 10 << 20;
 
 struct Run {
     cluster: Cluster,
@@ -44,6 +47,8 @@ struct Run {
     probes: Option<Arc<Probes>>,
     /// Since when there has been a healthy majority.
     healthy_since: Nanos,
+    /// Since when a majority has been able to write.
+    writable_since: Nanos,
     compare_at: Nanos,
 }
 
@@ -59,23 +64,16 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     archive::start(rng.next());
     let (endpoints, members) = (endpoints(&plan), plan.members);
     let cluster = Cluster::new(Executor::new(count), endpoints.clone(), plan);
-    let mut run = Run { cluster, probes: None, healthy_since: 0, compare_at: 0 };
+    let mut run = Run { cluster, probes: None, healthy_since: 0, writable_since: 0, compare_at: 0 };
     let started = run.complete("the first write", async move {
-        initial_data::write(&endpoints, members, false, 0)
-            .await
-            .map(|()| Watchers::start(&endpoints))
+        initial_data::write(&endpoints, members, false, 0).await
     });
-    let watchers = started.unwrap_or_else(|error| abort("start", &error));
-    let (probes, clients) = clients::start(&mut run.cluster, &mut rng);
-    (run.probes, run.healthy_since) = (Some(Arc::clone(&probes)), scheduler::now());
-    run.inject_faults();
-    run.recover(&probes);
-    run.probes = None;
-    run.cluster.endpoints.world.stop.store(true, Ordering::Relaxed);
-    for client in clients {
-        run.wait_for("a client's end", client);
+    started.unwrap_or_else(|error| abort("start", &error));
+    match run.cluster.plan.scenario {
+        Scenario::FullFollower => run.overfill_follower(&mut rng),
+        Scenario::Queue => run.work_on_queue(&mut rng),
+        _ => run.run_workloads(&mut rng),
     }
-    run.judge(watchers);
     if run.cluster.plan.settings.contains(archive::URL) {
         if run.cluster.plan.outage > 0 {
             run.write_during_outage(&mut rng);
@@ -104,10 +102,30 @@ fn endpoints(plan: &Plan) -> Endpoints {
 }
 
 impl Run {
+    /// Runs the torture tests' workloads under the faults, and checks their history.
+    fn run_workloads(&mut self, rng: &mut Rng) {
+        let watchers = self.cluster.executor.enter(|| Watchers::start(&self.cluster.endpoints));
+        let (probes, clients) = clients::start(&mut self.cluster, rng);
+        self.until("the initial data", |_| {
+            (!probes.is_preloading.load(Ordering::Relaxed)).then_some(())
+        });
+        (self.probes, self.writable_since) = (Some(Arc::clone(&probes)), scheduler::now());
+        self.inject_faults();
+        self.recover(&probes);
+        self.probes = None;
+        self.cluster.endpoints.world.stop.store(true, Ordering::Relaxed);
+        for client in clients {
+            self.wait_for("a client's end", client);
+        }
+        self.judge(watchers);
+    }
+
+    /// Returns a client that outlasts the faults, and fails over well within [`Self::pause_max`].
     fn client(&mut self) -> chainfire::Client {
+        let attempt_ms = self.pause_max() / 3 / MILLISECOND;
         let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
         let endpoints = self.cluster.endpoints.clone();
-        self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true))
+        self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, attempt_ms, true))
     }
 
     fn write_during_outage(&mut self, rng: &mut Rng) {
@@ -144,7 +162,8 @@ impl Run {
     }
 
     fn pause_max(&self) -> Nanos {
-        PAUSE_MAX + PAUSE_STEPS * (self.cluster.plan.sync_time + 2 * self.cluster.plan.link_delay)
+        PAUSE_MAX
+            + PAUSE_STEPS * (self.cluster.quorum_sync_time() + 2 * self.cluster.plan.link_delay)
     }
 
     fn step(&mut self, limit: Nanos) {
@@ -158,13 +177,24 @@ impl Run {
         if !self.cluster.has_healthy_majority() {
             self.healthy_since = now;
         }
-        let Some(probes) = &self.probes else { return };
+        if !self.cluster.must_commit() {
+            self.writable_since = now;
+        }
+        self.check_probes(now);
         let since = self.healthy_since.max(self.cluster.last_disturbed);
+        if let Some(client) = progress::starved(|began| now > began.max(since) + self.pause_max()) {
+            abort("starved", &format!("{client} is not served: {}", self.cluster.describe()));
+        }
+    }
+
+    fn check_probes(&self, now: Nanos) {
+        let Some(probes) = &self.probes else { return };
+        let since = self.writable_since.max(self.cluster.last_disturbed);
         let is_late = |last: Nanos, now: Nanos| now > last.max(since) + self.pause_max();
-        if is_late(probes.answered.load(Ordering::Relaxed), now) {
+        if is_late(probes.committed.load(Ordering::Relaxed), now) {
             abort(
                 "no-progress",
-                &format!("a healthy majority takes no write: {}", self.cluster.describe()),
+                &format!("a majority can write, and does not: {}", self.cluster.describe()),
             );
         }
         let written = probes.written.load(Ordering::Relaxed);
@@ -212,19 +242,23 @@ impl Run {
             self.run_until(begun + fault.at);
             self.cluster.begin_fault(&fault);
         }
-        self.run_until(begun + DURATION);
+        self.run_until(begun + self.cluster.plan.duration);
         self.cluster.abandon_updates();
+        self.await_healing();
+    }
+
+    fn await_healing(&mut self) {
         self.until("the end of the faults", |cluster| {
             (!cluster.has_transient_faults()).then_some(())
         });
     }
 
-    /// Waits until the cluster serves despite the permanent faults. If they leave no healthy
-    /// majority, they are healed.
+    /// Waits until the cluster serves despite the permanent faults. If they leave no majority
+    /// that can write, they are healed.
     fn recover(&mut self, probes: &Probes) {
         let mut since = scheduler::now();
         self.until("a write and its events", |cluster| {
-            if !cluster.has_healthy_majority() {
+            if !cluster.must_commit() {
                 cluster.heal_all();
                 since = scheduler::now();
             }
@@ -235,6 +269,8 @@ impl Run {
         if self.cluster.has_faults() {
             self.read_from_healthy_members();
             count("served beside a fault that never heals", 1);
+            let is_needed = !self.cluster.has_healthy_majority();
+            count("served without a healthy majority", is_needed.into());
             print_event("HEAL", "all");
             self.cluster.heal_all();
         }
@@ -261,6 +297,9 @@ impl Run {
         let small = self.cluster.shrink_disk(SMALL_DISK_MIB);
         if let Some(index) = small {
             print_event(&self.cluster.nodes[index].name, "has a smaller disk, and will be away");
+            self.cluster.nodes[index].quota_bytes_max = SMALL_QUOTA_BYTES;
+            self.cluster.kill(index);
+            self.until("its restart", |cluster| cluster.nodes[index].is_ready().then_some(()));
             self.run_until(scheduler::now() + self.pause_max());
             self.cluster.kill(index);
             self.cluster.nodes[index].start_at = NEVER;
@@ -277,6 +316,22 @@ impl Run {
             count("caught up on a smaller disk", 1);
         }
         self.complete("a write after the delete", space::delete_keys(client));
+        self.cluster.compare_hashes();
+    }
+
+    fn await_equal_states(&mut self) {
+        self.until("equal progress of all nodes", |cluster| {
+            let progress = |node: &Node| {
+                Some(node.handles()?.raft.progress())
+                    .map(|it| (it.applied_index, it.last_log_index))
+            };
+            let (applied, _) = progress(&cluster.nodes[0])?;
+            cluster
+                .nodes
+                .iter()
+                .all(|node| progress(node) == Some((applied, applied)))
+                .then_some(())
+        });
         self.cluster.compare_hashes();
     }
 
@@ -299,19 +354,7 @@ impl Run {
         {
             finding("leases", error);
         }
-        self.until("equal progress of all nodes", |cluster| {
-            let progress = |node: &Node| {
-                Some(node.handles()?.raft.progress())
-                    .map(|it| (it.applied_index, it.last_log_index))
-            };
-            let (applied, _) = progress(&cluster.nodes[0])?;
-            cluster
-                .nodes
-                .iter()
-                .all(|node| progress(node) == Some((applied, applied)))
-                .then_some(())
-        });
-        self.cluster.compare_hashes();
+        self.await_equal_states();
         let live: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
         let (history, replay, received, differences) = self.complete("the history", async move {
             let reader = endpoints.client(&live, 10_000, 3_000, true);

@@ -96,17 +96,24 @@ pub fn resize_disk(path: &Path, mib: u64) -> io::Result<()> {
     checked(unsafe { libc::mount(kind, path.as_ptr(), kind, flags, options.as_ptr().cast()) })
 }
 
-/// Creates a file that takes all free space of its disk but `left_bytes`.
-pub fn fill_disk(path: &Path, left_bytes: u64) -> io::Result<()> {
-    let file = File::create(path)?;
-    // SAFETY: all zeros are a valid `statvfs`, and it and the file outlive the calls.
+/// Returns the free and the total bytes of the disk that holds `path`.
+pub fn disk_space(path: &Path) -> io::Result<(u64, u64)> {
+    let file = File::open(path)?;
+    // SAFETY: all zeros are a valid `statvfs`, and it and the file outlive the call.
     unsafe {
         let mut disk: libc::statvfs = mem::zeroed();
         checked(libc::fstatvfs(file.as_raw_fd(), &raw mut disk))?;
-        match (disk.f_bavail * disk.f_frsize).saturating_sub(left_bytes) {
-            0 => Ok(()),
-            bytes => checked(libc::fallocate(file.as_raw_fd(), 0, 0, bytes.cast_signed())),
-        }
+        Ok((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+    }
+}
+
+/// Creates a file that takes all free space of its disk but `left_bytes`.
+pub fn fill_disk(path: &Path, left_bytes: u64) -> io::Result<()> {
+    let file = File::create(path)?;
+    match disk_space(path)?.0.saturating_sub(left_bytes) {
+        0 => Ok(()),
+        // SAFETY: the file outlives the call.
+        bytes => checked(unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, bytes.cast_signed()) }),
     }
 }
 

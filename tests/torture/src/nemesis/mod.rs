@@ -32,7 +32,7 @@ use std::time::Instant;
 use crate::cluster::{Cluster, Disk, Machines};
 use crate::random::{Rng, Stream};
 
-pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit};
+pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit, newest_blocks};
 pub use members::{Disruption, await_join, leave};
 pub use operator::join_new_node;
 
