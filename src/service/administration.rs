@@ -5,8 +5,9 @@
 //! change may have been reverted since.
 //!
 //! For a write to keys, the state stores the response under the signature, and a replay gets that
-//! response. Administrative changes do not carry a signature into the log. After such a change, an
-//! empty write therefore records its signature, and a replay is refused.
+//! response. Administrative changes do not carry a signature into the log. Before such a change, an
+//! empty write therefore records its signature. The log orders these writes, so only one copy of a
+//! request proceeds, even if several nodes receive it at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +22,13 @@ use crate::access::Action;
 use crate::machine::StateView as _;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::{
-    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, LogOperation, Member,
+    AccessRequest, AccessResponse, ClientId, ClusterRequest, ClusterResponse, LogOperation, Member,
     Operation, OperationError, RequestError, RequestId, SignedRequest, StoreRegistry, TxnRequest,
 };
+
+/// Stands in for the ID of a request that is only inspected.
+const NO_ID: RequestId =
+    RequestId { client: ClientId(0), sequence: 0, lowest_unanswered: 0, begun_ms: 0, window_ms: 0 };
 
 impl FrontEnd {
     /// Queries or changes the membership.
@@ -39,12 +44,8 @@ impl FrontEnd {
         let (bytes, signed) = (request.wire_bytes(), caller.signed);
         let session = self.session(caller);
         let work = async |deadline| {
-            let changes = Action::Cluster(&request).is_mutation();
-            let signed = signed.filter(|_| changes);
-            session.refuse_replayed(signed, deadline).await?;
-            let response = session.cluster(request, deadline).await?;
-            session.record_signature(signed, deadline).await;
-            Ok(response)
+            session.claim_signature(signed, Action::Cluster(&request), deadline).await?;
+            session.cluster(request, deadline).await
         };
         self.run(&session, self.calls.cluster, bytes, within, work).await
     }
@@ -63,16 +64,10 @@ impl FrontEnd {
         let signed = caller.signed;
         let session = self.session(caller);
         let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
-        let attempt = async |request_id, until| {
-            let request = request(request_id);
-            let changes = Action::Access(&request).is_mutation();
-            session.refuse_replayed(signed.filter(|_| changes), until).await?;
-            Ok((session.access(request, until).await?, changes))
-        };
+        let attempt = async |request_id, until| session.access(request(request_id), until).await;
         let work = async |deadline| {
-            let (response, changes) = attempts.run(deadline, attempt, |_| 0).await?;
-            session.record_signature(signed.filter(|_| changes), deadline).await;
-            Ok(response)
+            session.claim_signature(signed, Action::Access(&request(NO_ID)), deadline).await?;
+            attempts.run(deadline, attempt, |_| 0).await
         };
         self.run(&session, self.calls.access, 0, within, work).await
     }
@@ -101,12 +96,11 @@ impl FrontEnd {
         let session = self.session(caller);
         let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
         let attempt = async |request_id, until| {
-            session.refuse_replayed(signed, until).await?;
             session.propose(Some(request_id), operation.clone(), None, until).await
         };
         let work = async |deadline| {
+            session.claim_signature(signed, Action::of(&operation), deadline).await?;
             attempts.run(deadline, attempt, |_| 0).await?;
-            session.record_signature(signed, deadline).await;
             Ok(())
         };
         self.run(&session, self.calls.access, 0, within, work).await
@@ -114,21 +108,44 @@ impl FrontEnd {
 }
 
 impl Session {
-    /// Refuses a signed change that has already been applied through any node.
-    pub(super) async fn refuse_replayed(
+    /// Records the signature of a change, and refuses it if any node has done so before.
+    async fn claim_signature(
         &self,
         signed: Option<SignedRequest>,
+        action: Action<'_>,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let Some(key) = signed.map(|signed| signed.key()) else { return Ok(()) };
+        let Some(signed) = signed.filter(|_| action.is_mutation()) else { return Ok(()) };
+        self.refuse_recorded(signed, deadline).await?;
+        let nothing = Operation::Txn(TxnRequest::default());
+        let error = match Box::pin(self.write_standalone(Some(signed), nothing, deadline)).await {
+            Ok(written) if written.replayed => return Err(replayed()),
+            Ok(written) => written.outcome.err().map(RequestError::from),
+            Err(error) if error.is_retryable() || error.may_have_applied() => return Err(error),
+            Err(error) => Some(error),
+        };
+        // A store that refuses writes must remain open to its administrator.
+        if let Some(error) = error.filter(|_| self.may(action)) {
+            tracing::warn!(
+                %error,
+                "cannot record the signature of a change; the request can be replayed for a few \
+                 minutes"
+            );
+        }
+        Ok(())
+    }
+
+    async fn refuse_recorded(
+        &self,
+        signed: SignedRequest,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let key = signed.key();
         self.backend.raft.read_barrier(deadline).await?;
         let view = self.backend.raft.view()?;
         let known = view.signature(&key).map_err(|error| self.backend.raft.unreadable(&error))?;
         if known.is_some() {
-            let reason = "this signed request was already applied; check its result, and sign it \
-                 again to repeat it"
-                .to_owned();
-            return Err(RequestError::Refused { reason });
+            return Err(replayed());
         }
         // A view has the current signatures, but the cutoff from when it was taken. Only a new one
         // accounts for a signature that was evicted just before the lookup.
@@ -141,19 +158,10 @@ impl Session {
         }
         Ok(())
     }
+}
 
-    /// Records the signature of a change that has been applied.
-    pub(super) async fn record_signature(&self, signed: Option<SignedRequest>, deadline: Instant) {
-        if signed.is_none() {
-            return;
-        }
-        let nothing = Operation::Txn(TxnRequest::default());
-        if let Err(error) = self.write_standalone(signed, nothing, deadline).await {
-            tracing::warn!(
-                %error,
-                "cannot record the signature of a change; the request can be replayed for a few \
-                 minutes"
-            );
-        }
-    }
+fn replayed() -> RequestError {
+    let reason = "this signed request was already received; check its result, and sign it again to \
+        repeat it";
+    RequestError::Refused { reason: reason.to_owned() }
 }
