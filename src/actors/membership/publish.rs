@@ -93,6 +93,16 @@ pub(super) async fn publish(
         announce(context, own, false).await?;
         return Err(error.into());
     }
+    // Under `chainfire etcd` a member can be renamed, but not to the name of another. The name
+    // precedes the format, for which readiness waits.
+    let is_taken = members.list().iter().any(|it| it.id != node_id && it.name == address.name);
+    let name = if is_taken { &raft.node().name } else { &address.name };
+    if let Some((listed, client_addr)) = members.published(node_id).filter(|it| it.0.name != *name)
+    {
+        let address = PeerAddress { name: name.clone(), ..listed };
+        let operation = Operation::RegisterMember { node_id, address, client_addr };
+        raft.propose_internal(operation, deadline).await?;
+    }
     if members.node_registry().format_of(node_id) != members.reads_format() {
         let command_format = members.reads_format();
         let format = ClusterOperation::SetFormat { node_id, command_format };
@@ -125,9 +135,6 @@ pub(super) async fn publish(
         return Ok(());
     }
     let peer_addr = known.first().unwrap_or(&address.peer_addr).clone();
-    // Under `chainfire etcd` a member can be renamed, but not to the name of another.
-    let is_taken = members.list().iter().any(|it| it.id != node_id && it.name == address.name);
-    let name = if is_taken { &raft.node().name } else { &address.name };
     let address = PeerAddress { name: name.clone(), peer_addr };
     if members.published(node_id) != Some((address.clone(), client_addr.clone())) {
         let operation = Operation::RegisterMember { node_id, address, client_addr };

@@ -157,9 +157,12 @@ impl RaftHandle {
         self.parts.members.has_joined()
     }
 
-    /// Returns whether the member list has this node's addresses.
+    /// Returns whether the member list has this node's name and addresses.
     pub fn is_published(&self) -> bool {
-        self.parts.members.published(self.node().node_id).is_some()
+        let (members, node_id) = (&self.parts.members, self.node().node_id);
+        // A state that was converted from etcd's lists members that have not started yet.
+        members.published(node_id).is_some()
+            && members.node_registry().format_of(node_id) == members.reads_format()
     }
 
     /// Returns statistics on the proposals that this node made as the leader.
