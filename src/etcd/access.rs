@@ -155,7 +155,11 @@ pub(super) async fn status(
         context.caller()?;
     }
     api.try_to_catch_up(context).await;
-    let auth_revision = api.service.auth_revision().max(1);
+    // Only members of `chainfire etcd` accept JWTs, and agree on the revision that those need.
+    let auth_revision = match api.trusted {
+        Some(_) => api.service.etcd_auth_revision().max(1),
+        None => api.service.auth_revision().max(1),
+    };
     let enabled = api.keyring.is_some() && !api.is_open();
     Ok(AuthStatusResponse { header: api.header_now(), enabled, auth_revision })
 }

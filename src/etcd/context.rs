@@ -3,15 +3,20 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::credentials::Credentials;
 use super::failure::Failure;
 use super::stall::ResponseTracker;
+use crate::auth::JWT_ID;
+use crate::rpc::transport::SessionUser;
 use crate::service::Caller;
 
 /// Everything about a call except its message.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Context {
     /// The authenticated caller, or why authentication failed. Methods that need no user ignore it.
     pub(super) caller: Result<Caller, Failure>,
+    /// What `caller` was derived from. Each message of the call is authenticated with it.
+    pub(super) credentials: Credentials,
     /// The client's address.
     pub(super) remote: SocketAddr,
     /// How long one step of the call may take.
@@ -32,5 +37,15 @@ impl Context {
     /// The request has no valid token.
     pub(super) fn caller(&self) -> Result<Caller, Failure> {
         self.caller.clone()
+    }
+
+    pub(super) fn user(&self) -> Option<&SessionUser> {
+        self.caller.as_ref().ok()?.user.as_ref()
+    }
+
+    /// Returns whether the client replaces its credential and resumes its watches when a stream
+    /// ends. Go's client logs in for each stream, but cannot renew the JWT of another issuer.
+    pub(super) fn renews_credential(&self) -> bool {
+        self.resumes_watches && self.user().is_some_and(|user| user.access_key_id != JWT_ID)
     }
 }

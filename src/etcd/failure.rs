@@ -81,6 +81,11 @@ impl Failure {
     );
     pub(super) const CORRUPT: Self = Self::new(Code::DataLoss, "etcdserver: corrupt cluster");
     pub(super) const NO_USER: Self = invalid("etcdserver: user name is empty");
+    /// Clients retry this code, and their next connection may present a renewed certificate.
+    pub(super) const INVALID_CERTIFICATE: Self = Self::new(
+        Code::Unavailable,
+        "etcdserver: the client certificate has expired or is no longer trusted; reconnect with a valid one",
+    );
     pub(super) const INVALID_TOKEN: Self =
         Self::new(Code::Unauthenticated, "etcdserver: invalid auth token");
     pub(super) const WRONG_PASSWORD: Self =

@@ -32,10 +32,12 @@ pub(super) async fn check(
     Ok(response(status(api.service.has_leader() && is_serving(api).await)))
 }
 
-/// Returns whether a linearizable read succeeds and the member list has this node's URLs.
+/// Returns whether a linearizable read succeeds, the leader reaches this node, and the member list
+/// has its URLs.
 pub(super) async fn is_serving(api: &Api) -> bool {
     api.service.await_published(api.ready_timeout).await
         && api.service.catch_up(api.ready_timeout).await
+        && api.service.hears_leader(api.ready_timeout).await
 }
 
 /// Streams the current status and every change to it. A stopping node sends `NOT_SERVING` last.

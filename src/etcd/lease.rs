@@ -48,6 +48,7 @@ pub(super) async fn revoke(
     context: &Context,
     request: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Failure> {
+    api.check_jwt_for_leases(context, &[request.id])?;
     match api.write(context, Operation::RevokeLease { id: request.id }).await? {
         OperationResponse::RevokeLease { revision } => {
             Ok(LeaseRevokeResponse { header: api.header(revision) })
@@ -72,6 +73,7 @@ pub(super) fn keep_alive(
 async fn renew(api: &Api, context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Failure> {
     // Take the header first. Clients may rely on the lease having been alive at its revision.
     let header = api.header_now();
+    api.check_jwt_for_leases(context, &[id])?;
     api.service.check_leased_keys(context.caller()?, &[id], true)?;
     let (began, request) = (Instant::now(), LeaseRequest::KeepAlive { ids: vec![id] });
     let response = loop {
@@ -102,6 +104,9 @@ pub(super) async fn time_to_live(
     let LeaseTimeToLiveRequest { id, keys } = request;
     let request = LeaseRequest::TimeToLive { id, keys: false };
     let response = api.service.lease(context.caller()?, request, context.within).await?;
+    if keys {
+        api.check_jwt_for_leases(context, &[id])?;
+    }
     let keys = if keys { api.service.leased_keys(context.caller()?, id)? } else { Vec::new() };
     let header = api.header_now();
     match response {
@@ -126,6 +131,7 @@ pub(super) async fn leases(
         let request = LeaseRequest::List { after };
         let response = api.service.lease(context.caller()?, request, context.within).await?;
         let LeaseResponse::List(ids, more) = response else { break };
+        api.check_jwt_for_leases(context, &ids)?;
         api.service.check_leased_keys(context.caller()?, &ids, false)?;
         after = ids.last().copied().unwrap_or(after);
         leases.extend(ids.into_iter().map(|id| LeaseStatus { id }));

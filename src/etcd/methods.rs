@@ -26,29 +26,15 @@ pub(super) struct Method {
 }
 
 impl Method {
-    /// Returns whether the call blocks until an event occurs. Unless the client sets a deadline, it
-    /// waits for as long as that takes. Streams have no overall deadline either; only their steps
-    /// do.
-    pub(super) fn waits(&self) -> bool {
-        matches!(
-            self.name,
-            "v3lockpb.Lock/Lock"
-                | "v3electionpb.Election/Campaign"
-                | "etcdserverpb.Maintenance/Defragment"
-        )
-    }
-
-    /// Returns whether the call takes longer on a larger or busier store. Unless the client sets a
-    /// deadline, only its steps have one.
-    pub(super) fn is_long(&self) -> bool {
-        let name = self.name.rsplit('/').next();
-        matches!(name, Some("Range" | "Compact" | "Hash" | "HashKV" | "Authenticate"))
+    /// Returns whether a single step of the call takes time in proportion to the store.
+    pub(super) fn has_long_step(&self) -> bool {
+        self.name == "etcdserverpb.Maintenance/Defragment"
     }
 
     /// Returns whether the call may need permissions on keys. Only then does etcd refuse a JWT that
-    /// is older than the users and roles.
+    /// is older than the users and roles. For a lease, its handler decides.
     pub(super) fn uses_keys(&self) -> bool {
-        let others = ["Auth/", "Cluster/", "Maintenance/", "Lease/LeaseGrant", "KV/Compact"];
+        let others = ["Auth/", "Cluster/", "Maintenance/", "Lease/", "KV/Compact"];
         let name = self.name.trim_start_matches("etcdserverpb.");
         !others.iter().any(|other| name.starts_with(other))
     }
@@ -104,6 +90,7 @@ macro_rules! unary {
             paths: &$paths,
             handler: Handler::Unary(|api, context, message| {
                 Box::pin(async move {
+                    api.reauthenticate(&context)?;
                     let response = $handler(&api, &context, decode(message)?).await?;
                     Ok(Framed::complete(&response))
                 })
@@ -120,6 +107,7 @@ macro_rules! framed {
             paths: &$paths,
             handler: Handler::Unary(|api, context, message| {
                 Box::pin(async move {
+                    api.reauthenticate(&context)?;
                     let response = $handler(&api, &context, decode(message)?).await?;
                     Ok(context.responses.track(response))
                 })
@@ -128,12 +116,31 @@ macro_rules! framed {
     };
 }
 
+/// Authenticates the start of a stream, and each of its messages. The exception is a watch stream,
+/// which refuses a new watch without ending the others.
+fn authenticated(
+    api: &Arc<Api>,
+    context: &mut Context,
+    method: &str,
+    messages: Requests,
+) -> Requests {
+    if let Err(failure) = api.reauthenticate(context) {
+        context.caller = Err(failure);
+    }
+    if method == "etcdserverpb.Watch/Watch" {
+        return messages;
+    }
+    let (api, context) = (Arc::clone(api), context.clone());
+    messages.map(move |message| api.reauthenticate(&context).and(message)).boxed()
+}
+
 macro_rules! streaming {
     ($name:literal, $paths:expr, $handler:expr) => {
         Method {
             name: $name,
             paths: &$paths,
-            handler: Handler::Streaming(|api, context, messages| {
+            handler: Handler::Streaming(|api, mut context, messages| {
+                let messages = authenticated(&api, &mut context, $name, messages);
                 let requests = messages.map(|message| message.and_then(decode)).boxed();
                 let responses = $handler(api, context, requests);
                 responses.map(|response| response.map(|response| encode(&response))).boxed()

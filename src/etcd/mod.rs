@@ -23,6 +23,7 @@ mod cluster;
 mod coalescing;
 mod context;
 mod convert;
+mod credentials;
 pub mod database;
 pub(crate) mod failure;
 #[cfg(fuzzing)]

@@ -21,10 +21,11 @@ use super::json::{Types, definitions};
 use super::methods::{Handler, METHODS, Method};
 use super::websocket::{self, WebSocketCall};
 use super::{Api, gateway, grpc, probes, unary};
+use crate::runtime::FOREVER;
 use crate::types::etcd_records::Alarm;
 
-/// The longest timeout that a client may set. It is also the default for blocking calls.
-const DEADLINE_MAX: Duration = Duration::from_secs(7 * 86_400);
+/// The longest timeout of one step of a call, such as a proposal.
+const STEP_MAX: Duration = Duration::from_hours(7 * 24);
 
 /// The headers with which a client requests an error while there is no leader, for gRPC and for
 /// JSON.
@@ -179,16 +180,17 @@ impl Routes {
         }
     }
 
-    fn context(&self, method: &Method, headers: &HeaderMap, peer: &Peer) -> Context {
+    fn context(&self, method: &'static Method, headers: &HeaderMap, peer: &Peer) -> Context {
         let deadline = headers.get("grpc-timeout");
         let deadline = deadline.and_then(|value| parse_timeout(value.to_str().ok()?));
-        let default = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
-        let within = deadline.unwrap_or(default).min(DEADLINE_MAX);
+        let (within, overall) = timeouts(method, deadline, self.api.timeout);
+        let credentials = self.api.credentials(headers, peer, method);
         Context {
-            caller: self.api.caller(headers, peer, method),
+            caller: self.api.caller(&credentials, peer),
+            credentials,
             remote: peer.remote,
             within,
-            overall: if deadline.is_none() && method.is_long() { DEADLINE_MAX } else { within },
+            overall,
             responses: peer.progress.tracker(),
             needs_leader: LEADER_HEADERS
                 .iter()
@@ -196,6 +198,13 @@ impl Routes {
             resumes_watches: headers.contains_key(GO_CLIENT_HEADER),
         }
     }
+}
+
+/// Returns how long one step of a call may take, and the whole call. As in etcd, only the client
+/// limits the latter.
+fn timeouts(method: &Method, deadline: Option<Duration>, step: Duration) -> (Duration, Duration) {
+    let step = deadline.unwrap_or(if method.has_long_step() { STEP_MAX } else { step });
+    (step.min(STEP_MAX), deadline.unwrap_or(FOREVER).min(FOREVER))
 }
 
 /// Responds to a CORS preflight request.
@@ -235,6 +244,19 @@ mod tests {
         let definitions = definitions();
         for method in METHODS {
             assert!(Types::of(&definitions, method.name).is_some(), "{}", method.name);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_deadline_of_its_client_ends_a_call_that_waits() {
+        let year = Duration::from_hours(365 * 24);
+        for method in METHODS {
+            for (deadline, is_served) in [("", true), ("99999999H", true), ("8000H", false)] {
+                let (_, overall) =
+                    timeouts(method, parse_timeout(deadline), Duration::from_secs(10));
+                let waited = timeout(overall, tokio::time::sleep(year)).await;
+                assert_eq!(waited.is_ok(), is_served, "{} {deadline}", method.name);
+            }
         }
     }
 

@@ -22,6 +22,7 @@ use super::routes::Routes;
 use crate::net::listener::{
     Connection, ConnectionLimits, PlainConnection, Protocol, SetupError, StopSignal,
 };
+use crate::net::tls::TlsServer;
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::telemetry::NodeMetrics;
 
@@ -56,7 +57,8 @@ impl EtcdServer {
         limits: ConnectionLimits,
         metrics: NodeMetrics,
     ) -> Self {
-        let protocol = EtcdProtocol { routes: Arc::new(Routes::new(api.clone())), api, metrics };
+        let (routes, tls) = (Arc::new(Routes::new(api.clone())), listener.tls().cloned());
+        let protocol = EtcdProtocol { routes, api, tls, metrics };
         Self { listening: listener.serve(protocol, limits) }
     }
 
@@ -77,6 +79,7 @@ impl EtcdServer {
 /// What the connections of the listener share.
 struct EtcdProtocol {
     routes: Arc<Routes>,
+    tls: Option<TlsServer>,
     api: Arc<Api>,
     metrics: NodeMetrics,
 }
@@ -136,6 +139,11 @@ impl EtcdProtocol {
                 requests.as_mut().graceful_shutdown();
                 requests.await
             }
+            // Open streams continue, and new calls move to another connection.
+            () = peer.certificate_refused() => {
+                requests.as_mut().graceful_shutdown();
+                requests.await
+            }
             () = peer.authentication_timeout(), if self.api.trusted.is_none() => {
                 requests.as_mut().graceful_shutdown();
                 timeout(DRAIN_TIMEOUT, requests).await.unwrap_or(Ok(()))
@@ -168,7 +176,7 @@ impl Protocol for EtcdProtocol {
 
     async fn serve(&self, connection: Connection) {
         let Connection { stream, remote, slot, mut stop, .. } = connection;
-        let peer = Arc::new(Peer::new(remote, slot, &stream));
+        let peer = Arc::new(Peer::new(remote, slot, &stream, self.tls.as_ref()));
         self.api.admit_trusted(&peer);
         let served = Box::pin(async {
             self.serve_http(stream, &peer, &mut stop).await;

@@ -7,13 +7,36 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Request};
 
 use super::Api;
+use crate::auth::web_page::is_foreign;
 
 impl Api {
+    /// Returns whether a request comes from a foreign web page while authentication is off. It must
+    /// be refused, because anyone who reaches this address then has full access.
+    pub(super) fn is_foreign_page(&self, headers: &HeaderMap) -> bool {
+        self.keyring.is_none() && self.is_foreign(headers)
+    }
+
+    pub(super) fn is_foreign(&self, headers: &HeaderMap) -> bool {
+        let header = |name| headers.get(name).map(HeaderValue::as_bytes);
+        is_foreign(header, &self.signature_rules.authorities)
+    }
+
+    /// Returns whether the client's certificate counts for a request. A browser presents it
+    /// whichever page makes the request, so an origin must be listed.
+    pub(super) fn may_use_certificate(&self, headers: &HeaderMap) -> bool {
+        !headers.contains_key(ORIGIN) || self.listed_origin(headers).is_some()
+    }
+
     /// Returns the origin of a request, if `--cors` names it.
     pub(super) fn listed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         headers
             .get(ORIGIN)
-            .filter(|origin| self.mode.origins.iter().any(|it| it == *origin))
+            .filter(|origin| {
+                self.mode
+                    .origins
+                    .iter()
+                    .any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
+            })
             .cloned()
     }
 

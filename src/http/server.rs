@@ -62,6 +62,7 @@ impl HttpServer {
             connections_max: usize::try_from(config.connections_max).unwrap_or(usize::MAX),
             setup_timeout: timeout,
             unacknowledged_max: None,
+            unreachable_max: None,
             expects_bursts: false,
         };
         let protocol = HttpProtocol {

@@ -14,6 +14,10 @@ pub fn configure(_: &TcpStream, _unacknowledged_max: Option<Duration>) -> io::Re
     Ok(())
 }
 
+pub(crate) fn set_unreachable_max(_: &TcpStream, _max: Duration) -> io::Result<()> {
+    Ok(())
+}
+
 pub(crate) fn set_backlog(_: &TcpListener, _connections: i32) -> io::Result<()> {
     Ok(())
 }

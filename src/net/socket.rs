@@ -31,9 +31,19 @@ pub fn configure(stream: &TcpStream, unacknowledged_max: Option<Duration>) -> io
     #[cfg(not(target_os = "linux"))]
     let _ = unacknowledged_max;
     stream.set_nodelay(true)?;
+    set_keepalive(stream, KEEPALIVE_PROBES)
+}
+
+/// Sets for how long keepalive probes may stay unanswered. Linux allows about ten minutes.
+#[cfg(feature = "server")]
+pub(crate) fn set_unreachable_max(stream: &TcpStream, max: Duration) -> io::Result<()> {
+    set_keepalive(stream, max.div_duration_f32(KEEPALIVE_INTERVAL) as u32)
+}
+
+fn set_keepalive(stream: &TcpStream, probes: u32) -> io::Result<()> {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
     #[cfg(any(target_os = "linux", target_os = "macos", target_os = "freebsd", windows))]
-    let keepalive = keepalive.with_retries(KEEPALIVE_PROBES);
+    let keepalive = keepalive.with_retries(probes);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 

@@ -42,7 +42,7 @@ pub(super) fn set(
         (
             "etcd_debugging_auth_revision",
             "Revision of users and roles.",
-            handles.auth.view().revision(),
+            handles.auth.revision_span().first,
         ),
     ]);
 }

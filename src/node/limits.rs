@@ -21,6 +21,10 @@ const MAPPED_DATA_BYTES_MIN: u64 = 2 << 30;
 /// The HTTP gateway may have as many bytes in flight as this number of client connections.
 const GATEWAY_CONNECTIONS: u64 = 4;
 
+/// etcd sends its first keepalive probe after 30 seconds, and gives up after nine such intervals.
+#[cfg(feature = "etcd")]
+const ETCD_UNREACHABLE_MAX: Duration = Duration::from_mins(5);
+
 /// Returns the limits of the client listener.
 pub(super) fn client_limits(limits: &LimitsConfig) -> ListenerLimits {
     ListenerLimits {
@@ -73,6 +77,7 @@ pub(super) fn etcd_limits(config: &NodeConfig) -> ConnectionLimits {
         connections_max: to_usize(config.etcd_connections_max()),
         setup_timeout: Duration::from_millis(config.http.request_timeout_ms),
         unacknowledged_max: None,
+        unreachable_max: config.etcd_mode.as_ref().map(|_| ETCD_UNREACHABLE_MAX),
         expects_bursts: true,
     }
 }

@@ -22,6 +22,7 @@
 //! requests and drains those in flight, stops the actors (including consensus), and flushes the
 //! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`lifecycle`).
 
+mod auth_revision;
 mod bootstrap;
 mod claims;
 mod counters;

@@ -5,8 +5,12 @@
 
 use std::pin::{Pin, pin};
 use std::task::Poll;
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
+
+/// A timeout that no process outlives. Unlike `Duration::MAX`, it can be added to an instant.
+pub const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);
 
 tokio::task_local! {
     /// The earliest deadline of the calls that enclose the future being polled.

@@ -331,7 +331,17 @@ impl FrontEnd {
         self.backend.auth.view().revision()
     }
 
-    /// Waits until the member list has this node's addresses, which a new node publishes after the
+    /// Returns the revision of the last change to users or roles, which a JWT must have reached.
+    pub fn etcd_auth_revision(&self) -> u64 {
+        self.backend.auth.revision_span().first
+    }
+
+    /// Waits for a message from the leader. Returns `false` on timeout.
+    pub async fn hears_leader(&self, within: Duration) -> bool {
+        self.backend.raft.hear_leader(Instant::now() + within).await.is_ok()
+    }
+
+    /// Waits until the member list has this node's name and addresses, which it publishes after the
     /// first election. Returns `false` on timeout.
     pub async fn await_published(&self, within: Duration) -> bool {
         let published = async {

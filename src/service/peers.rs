@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::audit::change::{Audited, action_name, target};
 use super::{AuditCaller, AuditLog, AuditRecord, Decision};
 use crate::access::Action;
-use crate::actors::{MembershipHandle, RaftPeers, SnapshotHandle};
+use crate::actors::{AuthHandle, MembershipHandle, RaftPeers, SnapshotHandle};
 use crate::auth::PEER_KEY_ID;
 use crate::rpc::api::{SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
@@ -54,6 +54,7 @@ pub struct PeerCalls {
     peers: RaftPeers,
     snapshots: SnapshotHandle,
     members: MembershipHandle,
+    auth: AuthHandle,
     audit: AuditLog,
     metrics: NodeMetrics,
 }
@@ -64,10 +65,11 @@ impl PeerCalls {
         peers: RaftPeers,
         snapshots: SnapshotHandle,
         members: MembershipHandle,
+        auth: AuthHandle,
         audit: AuditLog,
         metrics: NodeMetrics,
     ) -> Self {
-        Self { peers, snapshots, members, audit, metrics }
+        Self { peers, snapshots, members, auth, audit, metrics }
     }
 
     /// Reports that the last connection from a peer has closed.
@@ -208,6 +210,7 @@ impl PeerCalls {
             Request::Reaches { node_id } => boxed!(Reaches, raft.reaches(node_id).map(Ok)),
             Request::LastVote {} => Response::LastVote(raft.last_vote()),
             Request::Health {} => Response::Health(Ok(self.members.own_health())),
+            Request::RevisionSpan {} => Response::RevisionSpan(Ok(self.auth.revision_span())),
             Request::Rates {} => Response::Rates(Ok(self.metrics.rates())),
         }
     }

@@ -21,6 +21,8 @@ pub(crate) const STOPPED: &str = "STOPPED";
 pub(crate) const DISTRUSTED: &str = "DISTRUSTED";
 /// The last known addresses of the other members.
 pub(crate) const PEERS: &str = "PEERS";
+/// Which revisions of the access tables are the same for etcd.
+pub(crate) const AUTH_REVISION: &str = "AUTH_REVISION";
 /// Which scheduled backups the store descends from.
 pub(crate) const BACKUPS: &str = "BACKUPS";
 /// Holds one byte for each crash by a fault signal.

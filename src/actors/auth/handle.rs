@@ -19,6 +19,7 @@ use crate::auth::ClusterKey;
 use crate::clock;
 use crate::entropy;
 use crate::rpc::peer::ForwardedWrite;
+use crate::types::access::RevisionSpan;
 use crate::types::{AccessTables, OperationResponse, Principal, RequestError};
 
 /// The maximum number of changes in flight.
@@ -41,6 +42,7 @@ pub struct AuthHandle {
     publish: watch::Sender<Arc<AuthView>>,
     keyring: Option<Arc<Keyring>>,
     uses: Arc<KeyUsage>,
+    learned_span: watch::Sender<RevisionSpan>,
 }
 
 impl AuthHandle {
@@ -50,7 +52,14 @@ impl AuthHandle {
         let (publish, view) = watch::channel(Arc::default());
         let keyring = cluster_key
             .map(|key| Arc::new(Keyring::new(key, view.clone(), &mut entropy::source())));
-        Self { mailbox: Mailbox::new(CHANGES_MAX), view, publish, keyring, uses: Arc::default() }
+        Self {
+            mailbox: Mailbox::new(CHANGES_MAX),
+            view,
+            publish,
+            keyring,
+            uses: Arc::default(),
+            learned_span: watch::Sender::default(),
+        }
     }
 
     pub(in crate::actors) fn args(
@@ -92,6 +101,16 @@ impl AuthHandle {
     /// each request.
     pub fn view(&self) -> Arc<AuthView> {
         Arc::clone(&self.view.borrow())
+    }
+
+    /// Returns the revisions since the last change that etcd counts, as far as they are known.
+    pub fn revision_span(&self) -> RevisionSpan {
+        self.view().tables().revision_span().extended_by(*self.learned_span.borrow())
+    }
+
+    /// Returns what is known about the revisions that this process did not apply itself.
+    pub fn learned_span(&self) -> &watch::Sender<RevisionSpan> {
+        &self.learned_span
     }
 
     /// Returns whether an import from etcd is in progress, according to the published view.

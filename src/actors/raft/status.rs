@@ -1,13 +1,18 @@
 //! The status that a node reports about itself.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::{Instant, sleep};
 
 use super::handle::RaftHandle;
 use crate::clock::wall;
-use crate::types::{DeleteProgress, NodeId, NodeRole, NodeStatus, StagedDelete};
+use crate::types::{DeleteProgress, NodeId, NodeRole, NodeStatus, RequestError, StagedDelete};
+
+/// How often a wait for the leader checks whether it was heard.
+const HEARD_POLL: Duration = Duration::from_millis(5);
 
 /// The result of [`RaftHandle::progress`]. An index is 0 if there is no such entry yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +42,23 @@ impl RaftHandle {
     /// Returns the leader, if it was heard from recently.
     pub(crate) fn recent_leader(&self) -> Option<NodeId> {
         self.parts.engine.leader_id().filter(|_| self.parts.election.has_recent_leader())
+    }
+
+    /// Waits for the leader's next message. A member that the leader cannot reach still confirms
+    /// reads over its own connection, but only until the next write.
+    ///
+    /// # Errors
+    /// None arrives by the deadline.
+    pub async fn hear_leader(&self, deadline: Instant) -> Result<(), RequestError> {
+        let began = Instant::now();
+        while !self.is_leader() && self.without_leader() > began.elapsed() {
+            if Instant::now() + HEARD_POLL >= deadline {
+                let reason = "the leader does not reach this node; check its peer port".to_owned();
+                return Err(RequestError::Unavailable { reason });
+            }
+            sleep(HEARD_POLL).await;
+        }
+        Ok(())
     }
 
     /// Returns this node's role, term and log positions.

@@ -20,7 +20,7 @@ use crate::etcd::message::Requests;
 use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::service::{Caller, Deliveries, Delivery, EndsOn, Watcher};
+use crate::service::{Deliveries, Delivery, EndsOn, Watcher};
 use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchUpdate};
 
 /// The approximate number of bytes that are read for one response.
@@ -40,7 +40,7 @@ pub(super) struct WatchStream {
     api: Arc<Api>,
     /// The watcher, or why the caller could not be authenticated.
     watcher: Result<Arc<Watcher>, Failure>,
-    caller: Option<Caller>,
+    context: Context,
     timeout: Duration,
     /// The idle time after which a watch gets a progress notification, if it requested them.
     progress_every: Duration,
@@ -92,7 +92,7 @@ impl WatchStream {
         let watcher = watcher.map(|it| Arc::new(it.skipping_compactions(api.kept_revisions)));
         Self {
             timeout: api.timeout,
-            caller: context.caller.ok(),
+            context,
             progress_every: Duration::from_millis(api.config.progress_interval_ms),
             api,
             watcher,
@@ -207,6 +207,12 @@ impl WatchStream {
         if create.start_revision < 0 {
             return self.refuse(Failure::COMPACTED.text().to_owned()).await.map(|()| None);
         }
+        if let Err(failure) = self.api.reauthenticate(&self.context) {
+            if self.context.renews_credential() || self.api.must_log_in_again(&self.context) {
+                return self.end_for_login().await.map(|()| None);
+            }
+            return self.refuse(rpc_error(&failure)).await.map(|()| None);
+        }
         let is_id_assigned = create.watch_id == 0;
         let id = if is_id_assigned { self.assign_id() } else { create.watch_id };
         if self.watches.contains_key(&id) {
@@ -284,14 +290,16 @@ impl WatchStream {
     /// watch, because the client logs in again when it opens the next stream.
     async fn on_refused(&mut self, reason: &WatchEnd) -> Result<(), StreamClosed> {
         self.api.note_limit(&reason.clone().into());
-        match (reason, &self.caller) {
-            (WatchEnd::PermissionDenied { .. }, Some(caller))
-                if self.api.must_log_in_again(caller) =>
-            {
-                self.outbox.end(Failure::resumable(&"invalid auth token")).await
+        match reason {
+            WatchEnd::PermissionDenied { .. } if self.api.must_log_in_again(&self.context) => {
+                self.end_for_login().await
             }
             _ => Ok(()),
         }
+    }
+
+    async fn end_for_login(&mut self) -> Result<(), StreamClosed> {
+        self.outbox.end(Failure::resumable(&"invalid auth token")).await
     }
 
     /// Reports that a watch was not created.

@@ -12,7 +12,7 @@ use super::slots::Slots;
 use super::{
     Connection, ConnectionLimits, ConnectionSlot, PlainConnection, Protocol, SetupError, StopSignal,
 };
-use crate::net::socket::TcpStream;
+use crate::net::socket::{TcpStream, set_unreachable_max};
 use crate::net::tls::{Opened, TlsServer};
 use crate::net::{Stream, configure_socket};
 
@@ -127,6 +127,11 @@ impl<P: Protocol> Acceptor<P> {
         }
     }
 
+    fn configure(&self, socket: &TcpStream) -> std::io::Result<()> {
+        configure_socket(socket, self.limits.unacknowledged_max)?;
+        self.limits.unreachable_max.map_or(Ok(()), |max| set_unreachable_max(socket, max))
+    }
+
     /// Sets up the stream of a connection. On failure, it reports to the protocol and returns
     /// `None`.
     async fn open(
@@ -136,7 +141,7 @@ impl<P: Protocol> Acceptor<P> {
         setup_deadline: Instant,
     ) -> Option<Stream> {
         if remote != UNIX_ADDRESS
-            && let Err(error) = configure_socket(&socket, self.limits.unacknowledged_max)
+            && let Err(error) = self.configure(&socket)
         {
             self.protocol.record_failure(remote, SetupError::Socket(error));
             return None;
@@ -190,6 +195,7 @@ mod tests {
             connections_max: 100,
             setup_timeout: Duration::from_secs(60),
             unacknowledged_max: None,
+            unreachable_max: None,
             expects_bursts: false,
         };
         let served = Arc::new(AtomicU64::new(0));

@@ -12,6 +12,8 @@ pub struct ConnectionLimits {
     pub setup_timeout: Duration,
     /// How long sent bytes may stay unacknowledged. `None` uses the system's limit.
     pub unacknowledged_max: Option<Duration>,
+    /// How long an idle client may be unreachable. `None` is half a minute.
+    pub unreachable_max: Option<Duration>,
     /// Whether one program may open thousands of connections at once, as Kubernetes does. It then
     /// gets most of the slots, and new connections wait while earlier ones are being admitted.
     pub expects_bursts: bool,

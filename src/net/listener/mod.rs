@@ -139,6 +139,11 @@ impl Listener {
         self.tls.is_some()
     }
 
+    /// Returns its TLS configuration.
+    pub fn tls(&self) -> Option<&TlsServer> {
+        self.tls.as_ref()
+    }
+
     /// Returns whether it is reachable from other machines and accepts plaintext connections.
     pub fn is_clear_text(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| tls.is_optional) && !self.local_addr.ip().is_loopback()

@@ -201,12 +201,6 @@ impl Table {
 }
 
 impl ConnectionSlot {
-    /// Returns a slot that belongs to no real listener.
-    #[cfg(test)]
-    pub fn alone() -> Self {
-        Slots::new(1).enter(Ipv6Addr::LOCALHOST.into())
-    }
-
     /// Marks the connection as known. `holder` identifies the authenticated caller. A connection
     /// that is already known keeps its first holder.
     ///

@@ -9,7 +9,7 @@
 //! trusted must not regain access through an old session.
 //!
 //! `TlsServer` and [`TlsClient`] hold the configuration for the next handshake. A reload replaces
-//! it completely or, if a file is invalid, not at all. Open connections are not affected.
+//! it completely or, if a file is invalid, not at all. Open connections stay open.
 
 mod client;
 mod files;
@@ -19,6 +19,8 @@ pub mod fuzzing;
 mod names;
 #[cfg(feature = "etcd")]
 mod p521;
+#[cfg(feature = "server")]
+mod presented;
 #[cfg(feature = "server")]
 mod server;
 #[cfg(feature = "server")]
@@ -43,6 +45,8 @@ pub use files::TlsServerFiles;
 pub use files::{IdentityFiles, TlsClientFiles, TlsFileError};
 #[cfg(feature = "server")]
 pub use names::common_name;
+#[cfg(feature = "server")]
+pub use presented::PresentedChain;
 #[cfg(feature = "server")]
 pub use server::{FileStamp, Opened, TlsServer, is_for_host_of};
 

@@ -4,13 +4,14 @@ use std::fmt;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS12;
 use rustls::{ServerConfig, SupportedProtocolVersion};
@@ -54,6 +55,7 @@ struct ServerState {
 
 struct Loaded {
     configs: [Arc<ServerConfig>; 2],
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     not_after: Option<u64>,
 }
 
@@ -137,6 +139,10 @@ impl TlsServer {
         self.state.current.read().unwrap_or_else(PoisonError::into_inner).not_after
     }
 
+    pub(super) fn client_verifier(&self) -> Option<Arc<dyn ClientCertVerifier>> {
+        self.state.current.read().unwrap_or_else(PoisonError::into_inner).clients.clone()
+    }
+
     /// Performs the TLS handshake if the client starts one. It can wait indefinitely, so the caller
     /// must apply a timeout.
     pub async fn open(&self, socket: TcpStream) -> Result<Opened, TlsError> {
@@ -196,9 +202,23 @@ fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, Tl
     let (chain, key) =
         files.identity.read(policy.map_or(IfExposed::Refuse, |_| IfExposed::Warn))?;
     let not_after = chain.first().and_then(|certificate| validity::not_after(certificate));
-    let configs =
-        for_versions(|versions| config(files, policy, versions, chain.clone(), key.clone_key()))?;
-    Ok(Loaded { configs, not_after })
+    let clients = files.client_ca.as_deref().map(|ca| client_verifier(ca, policy)).transpose()?;
+    let configs = for_versions(|versions| {
+        config(files, policy, clients.clone(), versions, chain.clone(), key.clone_key())
+    })?;
+    Ok(Loaded { configs, clients, not_after })
+}
+
+fn client_verifier(
+    ca: &Path,
+    policy: Option<&TlsPolicy>,
+) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
+    if let Some(policy) = policy {
+        return Ok(Verifier::load(Some(ca), policy)?);
+    }
+    let roots = Arc::new(authorities(ca)?);
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
+    verifier.build().map_err(|error| unfit(ca, &error))
 }
 
 /// Returns the provider without the TLS 1.2 suites that are not named. Go leaves the hash out of some names.
@@ -216,6 +236,7 @@ fn offering(tls12_suites: Option<&[String]>) -> CryptoProvider {
 fn config(
     files: &TlsServerFiles,
     policy: Option<&TlsPolicy>,
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     versions: &[&'static SupportedProtocolVersion],
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -226,17 +247,9 @@ fn config(
     let builder = ServerConfig::builder_with_provider(Arc::new(offered))
         .with_protocol_versions(if is_limited { &limited } else { versions })
         .map_err(|error| unfit(&files.identity.certificate, &error))?;
-    let builder = match &files.client_ca {
+    let builder = match clients {
         None => builder.with_no_client_auth(),
-        Some(ca) if let Some(policy) = policy => {
-            builder.with_client_cert_verifier(Verifier::load(Some(ca), policy)?)
-        }
-        Some(ca) => {
-            let roots = Arc::new(authorities(ca)?);
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-            let verifier = verifier.build().map_err(|error| unfit(ca, &error))?;
-            builder.with_client_cert_verifier(verifier)
-        }
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
     let config = builder.with_single_cert(chain, key);
     let mut config = config.map_err(|error| files.identity.refused(&error))?;

@@ -18,7 +18,7 @@ use crate::node::instance::{Endpoints, Instance};
 use crate::node::listeners::Listeners;
 use crate::node::origin::Origin;
 use crate::node::storage::OpenStorage;
-use crate::node::{bootstrap, etcd_mode, joining, keys, limits};
+use crate::node::{auth_revision, bootstrap, etcd_mode, joining, keys, limits};
 use crate::rpc::peer::{Incarnations, PeerConnections};
 use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, SharedPort, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
@@ -46,6 +46,10 @@ impl Running {
     pub(super) async fn serve(self, listeners: Listeners) -> Result<Instance, StartError> {
         let Prepared { config, metrics, .. } = &self.prepared;
         let requests = Arc::new(RequestLog { metrics: metrics.clone(), audit: self.audit.clone() });
+        if config.etcd_mode.is_some() {
+            let tasks = self.prepared.lifetime.tasks.root();
+            auth_revision::start(&self.actors.handles, &self.storage.directory, &tasks);
+        }
         let backend = self.backend();
         let budget = Arc::new(limits::client_budget(&config.limits));
         let (store, limits) =
@@ -127,12 +131,13 @@ impl Running {
     }
 
     fn peer_protocol(&self, requests: Arc<RequestLog>) -> RpcProtocol<PeerAcceptor> {
-        let NodeHandles { snapshot, membership, .. } = &self.actors.handles;
+        let NodeHandles { snapshot, membership, auth, .. } = &self.actors.handles;
         let (raft, audit) = (self.raft_peers.clone(), self.audit.clone());
         let calls = PeerCalls::new(
             raft,
             snapshot.clone(),
             membership.clone(),
+            auth.clone(),
             audit,
             self.prepared.metrics.clone(),
         );
@@ -290,7 +295,11 @@ impl Running {
     #[cfg(feature = "etcd")]
     fn serve_etcd(&self, listeners: Vec<Listener>, api: &Arc<Api>) -> Vec<EtcdServer> {
         let Prepared { config, metrics, .. } = &self.prepared;
-        let limits = limits::etcd_limits(config);
+        let mut limits = limits::etcd_limits(config);
+        if config.etcd_mode.is_some() {
+            // etcd sets no limit. A connection without a handshake is evicted when its slot is needed.
+            limits.setup_timeout = crate::runtime::FOREVER;
+        }
         let start = |listener| EtcdServer::start(listener, api.clone(), limits, metrics.clone());
         listeners.into_iter().map(start).collect()
     }
@@ -325,6 +334,7 @@ impl Running {
             let handles = handles.clone();
             async move {
                 handles.check_ready(deadline).await?;
+                handles.raft.hear_leader(deadline).await?;
                 if handles.raft.access().is_importing() {
                     return Err(RequestError::Unavailable {
                         reason: Refusal::Importing.to_string(),

@@ -27,6 +27,7 @@ use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, Snapsh
 use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::types::access::RevisionSpan;
 use crate::types::member_health::NodeHealth;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
@@ -262,4 +263,6 @@ calls! {
     health() -> NodeHealth;
     /// Returns whether a member responds to the peer.
     reaches(node_id: NodeId) -> bool;
+    /// Returns the latest revisions of the peer's access tables that are the same for etcd.
+    revision_span() -> RevisionSpan;
 }

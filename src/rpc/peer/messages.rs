@@ -13,6 +13,7 @@ use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, batch_count, counts_nothing};
+use crate::types::access::RevisionSpan;
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
 pub use crate::types::snapshot_stream::StreamRead;
@@ -260,6 +261,7 @@ service_table!(PeerRequest => PeerResponse {
     StreamRead(request)      "stream_read"      Reads,
     Reaches(node_id)         "reaches"          Reads,
     ReadIndexVoted(term)     "read_index_voted" Reads,
+    RevisionSpan()           "revision_span"    Reads,
 });
 
 counts_nothing!(
@@ -278,6 +280,7 @@ counts_nothing!(
     HashReport,
     StreamOffer,
     StreamCursor,
+    RevisionSpan,
 );
 
 impl WireSize for AppendRequest {
@@ -434,4 +437,6 @@ pub trait Peer {
     /// Like `read_index`. The caller had voted in no term after `term` when its reads had arrived, so
     /// the leader need not ask it.
     async fn read_index_voted(term: u64) -> Result<Option<LogId>, RequestError>;
+    /// Returns the latest revisions of the node's access tables that are the same for etcd.
+    async fn revision_span() -> Result<RevisionSpan, RequestError>;
 }

@@ -131,6 +131,7 @@ impl<A: Acceptor> RpcProtocol<A> {
             connections_max: self.limits.connections_max,
             setup_timeout: self.limits.handshake_timeout,
             unacknowledged_max: self.limits.unacknowledged_max,
+            unreachable_max: None,
             expects_bursts: false,
         }
     }

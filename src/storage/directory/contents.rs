@@ -13,9 +13,9 @@ use super::format::is_initialized;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::{
-    ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
-    FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_ROTATED, RESERVE,
-    RESTORED, SNAPSHOTS, STATE, STOPPED,
+    ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, AUTH_REVISION, BACKUPS, CLAIM, DISTRUSTED,
+    ETCD_MEMBER, FAULT, FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED,
+    REFUSED_ROTATED, RESERVE, RESTORED, SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::names::{CHANGEOVER, TAKEOVER};
 use crate::storage::{StorageError, durable_file};
@@ -24,7 +24,7 @@ use crate::storage::{StorageError, durable_file};
 pub(super) const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything that a node creates in its directory. `FORMAT` is removed first, so that a partly
 /// removed directory is not a data directory.
-pub(crate) const REMOVED: [&str; 23] = [
+pub(crate) const REMOVED: [&str; 24] = [
     FORMAT,
     IDENTITY,
     CLAIM,
@@ -36,6 +36,7 @@ pub(crate) const REMOVED: [&str; 23] = [
     STATE,
     DISTRUSTED,
     PEERS,
+    AUTH_REVISION,
     BACKUPS,
     SNAPSHOTS,
     INCOMING,

@@ -10,6 +10,7 @@
 mod call;
 mod key_limits;
 mod operation;
+mod span;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ pub use call::{
 };
 pub use key_limits::{KEY_NETWORKS_MAX, KeyLimits, Network, NotANetwork};
 pub use operation::{AccessError, AccessOperation, AccessOperationResponse, Resealed};
+pub use span::RevisionSpan;
 pub use tables::{AccessEdit, AccessTables};
 
 use super::{KeyRange, Principal};

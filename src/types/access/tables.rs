@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::span::{RevisionSpan, Uncounted};
 use super::{AccessKey, Password, ROOT, Role, User};
 use crate::types::import_mark::Mark;
 
@@ -28,6 +29,7 @@ pub struct AccessTables {
     /// What `etcdctl auth enable` or `disable` has set. Read it with
     /// [`is_etcd_auth_enabled`](Self::is_etcd_auth_enabled): older formats keep it elsewhere.
     pub auth_enabled: Option<bool>,
+    uncounted: Uncounted,
 }
 
 /// A change to one record.
@@ -56,10 +58,34 @@ pub enum AccessEdit {
 }
 
 impl AccessTables {
+    /// Returns the latest revisions that this process knows to be one and the same for etcd.
+    pub fn revision_span(&self) -> RevisionSpan {
+        RevisionSpan { first: self.revision.saturating_sub(self.uncounted.0), last: self.revision }
+    }
+
+    /// Returns whether an edit would raise etcd's auth revision.
+    fn counts_in_etcd(&self, edit: &AccessEdit) -> bool {
+        match edit {
+            AccessEdit::SetKey(_) | AccessEdit::RemoveKey(_) | AccessEdit::SetImport(_) => false,
+            AccessEdit::SetAuthEnabled(is_enabled) => !is_enabled,
+            // A password keeps its version when it is encrypted with another key.
+            AccessEdit::SetPassword(new) => {
+                self.passwords.get(&new.user).is_none_or(|old| old.version != new.version)
+            }
+            AccessEdit::SetUser(_)
+            | AccessEdit::RemoveUser(_)
+            | AccessEdit::SetRole(_)
+            | AccessEdit::RemoveRole(_)
+            | AccessEdit::RemovePassword(_) => true,
+        }
+    }
+
     /// Returns the tables after `edits`, at `revision`.
     pub fn edited(&self, revision: u64, edits: &[AccessEdit]) -> Self {
         let mut next = self.clone();
         next.revision = revision;
+        let counts = edits.iter().any(|edit| self.counts_in_etcd(edit));
+        next.uncounted = Uncounted(if counts { 0 } else { self.uncounted.0 + 1 });
         for edit in edits.iter().cloned() {
             match edit {
                 AccessEdit::SetUser(user) => {

@@ -117,7 +117,7 @@ impl RaftMembers {
 
     /// Returns a connection to any node, whether or not it is a member. It uses the node's
     /// published address if there is one, and `peer_addr` otherwise.
-    pub(in crate::actors) fn connection(
+    pub(crate) fn connection(
         &self,
         node_id: NodeId,
         peer_addr: &str,

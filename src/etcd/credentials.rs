@@ -1,0 +1,216 @@
+//! Authenticates each request by the credentials that its call began with.
+//!
+//! # Invariants
+//! - A request is authenticated when its message has arrived. A stream, a WebSocket or a slow body
+//!   can deliver that long after the headers.
+//! - Expiry does not interrupt a request that was accepted, such as a watch or a wait for a lock.
+//!   The service authorizes each of its steps, so removing the user or its role does.
+//! - An invalid token is never treated as a missing one.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue};
+
+use super::context::Context;
+use super::failure::Failure;
+use super::identity::{Peer, PeerCertificate};
+use super::methods::Method;
+use super::{Api, Trusted, jwt};
+use crate::access::Grants;
+use crate::actors::Keyring;
+use crate::auth::{JWT_ID, TRUSTED_ID, password};
+use crate::rpc::transport::SessionUser;
+use crate::service::Caller;
+use crate::types::{LeaseId, Principal};
+use crate::{clock, entropy};
+
+/// The headers that may contain a token, in this order.
+const TOKEN_HEADERS: [&str; 3] = ["token", "authorization", "grpc-metadata-token"];
+
+/// What the headers and the connection of a call say about its caller.
+#[derive(Clone)]
+pub(super) struct Credentials {
+    method: &'static Method,
+    token: Option<HeaderValue>,
+    certificate: Option<Arc<PeerCertificate>>,
+    /// Whether the call comes from a web page that the operator has not allowed.
+    is_foreign: bool,
+    presented: Moment,
+}
+
+/// A token is valid or invalid for the whole of such a moment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Moment {
+    unix_seconds: u64,
+    access_revision: u64,
+}
+
+impl Api {
+    pub(super) fn credentials(
+        &self,
+        headers: &HeaderMap,
+        peer: &Peer,
+        method: &'static Method,
+    ) -> Credentials {
+        let certificate = peer.certificate.as_ref().filter(|_| self.may_use_certificate(headers));
+        Credentials {
+            method,
+            token: TOKEN_HEADERS.iter().find_map(|name| headers.get(*name)).cloned(),
+            certificate: certificate.cloned(),
+            is_foreign: self.is_foreign(headers) && self.listed_origin(headers).is_none(),
+            presented: self.moment(),
+        }
+    }
+
+    fn moment(&self) -> Moment {
+        let access_revision = self.service.auth_revision();
+        Moment { unix_seconds: clock::wall().as_secs(), access_revision }
+    }
+
+    /// Authenticates a call by its token, or else by the client's certificate.
+    ///
+    /// # Errors
+    /// It has neither, the one that it has is invalid, or that names no active user.
+    pub(super) fn caller(&self, credentials: &Credentials, peer: &Peer) -> Result<Caller, Failure> {
+        let (user, remote) = (self.user(credentials, peer.remote)?, peer.remote);
+        let caller = Caller { user, remote, request_id: entropy::draw(), signed: None };
+        self.admit_caller(peer, &caller);
+        Ok(caller)
+    }
+
+    /// Authenticates a message of a call whose headers were accepted.
+    ///
+    /// # Errors
+    /// A new call with the same headers would be refused.
+    pub(super) fn reauthenticate(&self, context: &Context) -> Result<(), Failure> {
+        let Context { caller, credentials, remote, .. } = context;
+        // A signature covers the messages themselves.
+        let relies_on_headers = caller.as_ref().is_ok_and(|caller| caller.signed.is_none());
+        // Reloading the CA or the revocation list can end a certificate at any time.
+        let is_unchanged = credentials.presented == self.moment()
+            && (credentials.certificate.is_none() || self.is_open());
+        if !relies_on_headers || is_unchanged || credentials.method.needs_no_user() {
+            return Ok(());
+        }
+        self.user(credentials, *remote).map(drop).inspect_err(|it| self.note_refusal(*remote, it))
+    }
+
+    /// Refuses a JWT that is older than the users and roles, if using these leases needs a
+    /// permission. As in etcd, an administrator needs none, and neither does a lease without keys.
+    pub(super) fn check_jwt_for_leases(
+        &self,
+        context: &Context,
+        leases: &[LeaseId],
+    ) -> Result<(), Failure> {
+        if let (Some(keyring), Some(token)) = (&self.keyring, &context.credentials.token)
+            && let Ok(caller @ Caller { user: Some(user), .. }) = &context.caller
+            && user.access_key_id == JWT_ID
+            && !keyring.view().grants(&user.principal.0).is_some_and(Grants::is_everything)
+            && let Err(failure) = self.bearer(keyring, token, || true)
+        {
+            let keys = |id: &LeaseId| self.service.leased_keys(caller.clone(), *id);
+            let is_empty = |id| keys(id).is_ok_and(|keys| keys.is_empty());
+            return leases.iter().all(is_empty).then_some(()).ok_or(failure);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the credential of a stream is no longer valid, and its client gets another
+    /// by opening a new stream. That applies to an old password, and to the trusted access that
+    /// `auth enable` has ended.
+    pub(super) fn must_log_in_again(&self, context: &Context) -> bool {
+        let (Some(keyring), Some(user)) = (&self.keyring, context.user()) else { return false };
+        let (view, id) = (keyring.view(), &user.access_key_id);
+        let has_new_password =
+            password::version_in(id).is_some() && view.password(&user.principal.0).is_some();
+        (has_new_password || id.starts_with(TRUSTED_ID)) && !view.is_active(id, &user.principal)
+    }
+
+    fn user(
+        &self,
+        credentials: &Credentials,
+        remote: SocketAddr,
+    ) -> Result<Option<SessionUser>, Failure> {
+        let Credentials { method, token, certificate, is_foreign, .. } = credentials;
+        let Some(keyring) = &self.keyring else { return Ok(None) };
+        if !is_foreign && let Some(trusted) = self.trusted_user(certificate.as_deref(), remote) {
+            return Ok(Some(trusted));
+        }
+        match (token, certificate) {
+            (Some(token), _) => self.bearer(keyring, token, || method.uses_keys()).map(Some),
+            (None, Some(certificate)) => {
+                self.certified(keyring, certificate, method, remote).map(Some)
+            }
+            (None, None) if self.is_open() && !is_foreign => Err(Failure::UNTRUSTED),
+            (None, None) => Err(Failure::NO_USER),
+        }
+    }
+
+    /// Returns a caller with full access, named for the audit log, if the client needs no user.
+    pub(super) fn trusted_user(
+        &self,
+        certificate: Option<&PeerCertificate>,
+        remote: SocketAddr,
+    ) -> Option<SessionUser> {
+        let is_trusted = remote.ip().to_canonical().is_loopback()
+            || self.trusted == Some(Trusted::Network)
+            || certificate.is_some() && self.trusted == Some(Trusted::Certificates);
+        let name = certificate.and_then(|it| it.name.as_deref()).unwrap_or("@anonymous");
+        (is_trusted && self.is_open()).then(|| SessionUser {
+            principal: Principal::anyone(),
+            access_key_id: format!("{TRUSTED_ID}{name}"),
+        })
+    }
+
+    /// Returns the user that a certificate names.
+    fn certified(
+        &self,
+        keyring: &Keyring,
+        certificate: &PeerCertificate,
+        method: &Method,
+        remote: SocketAddr,
+    ) -> Result<SessionUser, Failure> {
+        let Some(user) = certificate.name.as_ref().and_then(|name| keyring.certified(name)) else {
+            if !method.needs_no_user() {
+                self.refuse_certificate(certificate, remote);
+            }
+            let is_nameless = certificate.name.is_none() && self.trusted.is_some();
+            return Err(if is_nameless { Failure::NO_USER } else { Failure::PERMISSION_DENIED });
+        };
+        if !method.needs_no_user() && !certificate.chain.is_valid() {
+            certificate.refused.notify_one();
+            return Err(Failure::INVALID_CERTIFICATE);
+        }
+        Ok(user)
+    }
+
+    /// Returns the user of one of our tokens, or of a JWT.
+    fn bearer(
+        &self,
+        keyring: &Keyring,
+        token: &HeaderValue,
+        uses_keys: impl FnOnce() -> bool,
+    ) -> Result<SessionUser, Failure> {
+        let token = token.to_str().map_err(|_| Failure::INVALID_TOKEN)?;
+        // etcd accepts this prefix since 3.6.
+        let token =
+            token.strip_prefix("Bearer ").filter(|_| self.trusted.is_some()).unwrap_or(token);
+        let now = clock::wall().as_secs();
+        if let Some(user) = self.tokens.bearer(token, now, |at| keyring.bearer(token, at)) {
+            // Use extends a token, but not beyond its access key.
+            let is_over =
+                keyring.view().limits_of(&user.access_key_id).is_some_and(|it| it.is_over(now));
+            return if is_over { Err(Failure::INVALID_TOKEN) } else { Ok(user) };
+        }
+        let claims = self.mode.jwt.as_ref().and_then(|key| jwt::verify(key, token, now));
+        let claims = claims.ok_or(Failure::INVALID_TOKEN)?;
+        if uses_keys() && (claims.revision as u64) < self.service.etcd_auth_revision() {
+            return Err(Failure::OLD_AUTH_REVISION);
+        }
+        if !keyring.view().is_active_user(&claims.username) {
+            return Err(Failure::PERMISSION_DENIED);
+        }
+        Ok(SessionUser { principal: Principal(claims.username), access_key_id: JWT_ID.to_owned() })
+    }
+}

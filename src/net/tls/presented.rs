@@ -1,0 +1,55 @@
+//! Verifies a client's certificate again, while its connection is open.
+
+use std::sync::{Arc, Weak};
+
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+
+use super::TlsServer;
+use super::validity::not_after;
+use crate::clock;
+use crate::net::Stream;
+use crate::sync::Mutex;
+
+/// The certificates that a client presented in its handshake.
+pub struct PresentedChain {
+    server: TlsServer,
+    leaf: CertificateDer<'static>,
+    intermediates: Vec<CertificateDer<'static>>,
+    last: Mutex<Option<Verdict>>,
+}
+
+/// The result of a verification. It holds until the files are reloaded or a certificate expires.
+struct Verdict {
+    verifier: Weak<dyn ClientCertVerifier>,
+    until_seconds: u64,
+    is_valid: bool,
+}
+
+impl PresentedChain {
+    /// Returns the chain of a connection that `server` has accepted, if the client presented one.
+    pub fn of(server: &TlsServer, stream: &Stream) -> Option<Self> {
+        let Stream::Tls(stream) = stream else { return None };
+        let (leaf, intermediates) = stream.get_ref().1.peer_certificates()?.split_first()?;
+        let (leaf, intermediates) = (leaf.clone(), intermediates.to_vec());
+        Some(Self { server: server.clone(), leaf, intermediates, last: Mutex::default() })
+    }
+
+    /// Returns whether a new handshake would accept the chain.
+    pub fn is_valid(&self) -> bool {
+        let Some(current) = self.server.client_verifier() else { return false };
+        let (verifier, now) = (Arc::downgrade(&current), UnixTime::since_unix_epoch(clock::wall()));
+        let mut last = self.last.lock();
+        if let Some(last) = &*last
+            && last.verifier.ptr_eq(&verifier)
+            && now.as_secs() <= last.until_seconds
+        {
+            return last.is_valid;
+        }
+        let is_valid = current.verify_client_cert(&self.leaf, &self.intermediates, now).is_ok();
+        let ends = self.intermediates.iter().chain([&self.leaf]).filter_map(|it| not_after(it));
+        let until_seconds = ends.filter(|end| *end >= now.as_secs()).min().unwrap_or(u64::MAX);
+        *last = Some(Verdict { verifier, until_seconds, is_valid });
+        is_valid
+    }
+}
