@@ -26,7 +26,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(400);
 /// hide the previous, more useful one.
 const ATTEMPT_MIN: Duration = Duration::from_millis(20);
 
-/// How often one write may restart in a new session. More than once is already unusual.
+/// How often one write may restart with a new request ID. More than once is already unusual.
 const RENEWALS_MAX: u32 = 3;
 
 /// Why an attempt failed.
@@ -79,7 +79,7 @@ pub(super) enum Next {
         /// Whether to fail over to another endpoint.
         fail_over: bool,
     },
-    /// Retry with a request ID from a new session. No attempt has been applied so far.
+    /// Retry with a new request ID. No attempt has been applied so far.
     Renew,
     /// Return this error to the caller.
     GiveUp(Error),
@@ -157,6 +157,14 @@ impl Attempts {
                 ..
             })) if self.doubt.is_none() && self.renewals < RENEWALS_MAX => {
                 self.renewals += 1;
+                return Next::Renew;
+            }
+            // The leader did not foresee this refusal. It is stored under the request ID, so no
+            // attempt was applied, and the leader lets the next request wait.
+            AttemptError::Refused(Refusal::Operation(
+                OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. },
+            )) if self.renewals < RENEWALS_MAX => {
+                (self.renewals, self.doubt) = (self.renewals + 1, None);
                 return Next::Renew;
             }
             AttemptError::Unsendable { .. }
@@ -372,6 +380,15 @@ mod tests {
                 attempts.next(unavailable(), ATTEMPT_MIN, 0.0),
                 Next::GiveUp(failure.into())
             );
+        }
+    }
+
+    #[test]
+    fn a_write_that_met_large_deletes_starts_again_and_is_no_longer_in_doubt() {
+        use OperationError::{DeleteUnderWay, TooManyDeletes};
+        for busy in [TooManyDeletes { max: 16 }, DeleteUnderWay { revision: 7 }].map(refused) {
+            assert_eq!(decide(true, 1, LONG, &[lost(), busy.clone()]), Decision::Renew);
+            assert_eq!(decide(true, 1, LONG, &[lost(), busy, denied()]), Decision::Failed);
         }
     }
 

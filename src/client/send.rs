@@ -47,7 +47,7 @@ struct RequestState {
 /// How to retry after a failed attempt.
 enum RetryWith {
     SameId,
-    NewSession,
+    NewId,
 }
 
 impl Inner {
@@ -63,7 +63,9 @@ impl Inner {
             let request = WriteRequest { request_id, operation: operation.clone() };
             store.send_batched(context, request)
         };
-        let sessions = if operation.may_take_long() { &self.long_sessions } else { &self.sessions };
+        // A compaction waits for large deletes.
+        let is_long = operation.may_take_long() || matches!(operation, Operation::Compact(_));
+        let sessions = if is_long { &self.long_sessions } else { &self.sessions };
         self.apply_once(sessions, timeout, progress, send).await
     }
 
@@ -108,7 +110,7 @@ impl Inner {
                 }
                 match self.prepare_retry(&mut call, error).await? {
                     RetryWith::SameId => {}
-                    RetryWith::NewSession => break,
+                    RetryWith::NewId => break,
                 }
             }
         }
@@ -293,7 +295,7 @@ impl Inner {
                 }
                 Ok(RetryWith::SameId)
             }
-            Next::Renew => Ok(RetryWith::NewSession),
+            Next::Renew => Ok(RetryWith::NewId),
             Next::GiveUp(error) => match (error, no_space) {
                 (Error::Failed(_), Some(refusal)) => {
                     let timeout = (remaining / 2).min(EXPLANATION_TIMEOUT);

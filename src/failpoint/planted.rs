@@ -45,6 +45,8 @@ pub(crate) enum Fault {
     FollowerHoldsBack,
     /// A follower whose disk is full does not ask for a snapshot.
     FullFollowerStaysBehind,
+    /// A write whose scan is outdated is only scanned again, however often that happens.
+    ScanStarves,
     /// A partitioned member keeps its watches open.
     SilentWatch,
     /// A joining node becomes a learner without a snapshot.
@@ -73,6 +75,7 @@ impl Fault {
         Self::AbsentDiskIgnored,
         Self::FollowerHoldsBack,
         Self::FullFollowerStaysBehind,
+        Self::ScanStarves,
         Self::SilentWatch,
         Self::UnseededLearner,
         Self::RevisionDeliveredTwice,
@@ -97,6 +100,7 @@ impl Fault {
             Self::AbsentDiskIgnored => "absent-disk-ignored",
             Self::FollowerHoldsBack => "follower-holds-back",
             Self::FullFollowerStaysBehind => "full-follower-stays-behind",
+            Self::ScanStarves => "scan-starves",
             Self::SilentWatch => "silent-watch",
             Self::UnseededLearner => "unseeded-learner",
             Self::RevisionDeliveredTwice => "revision-delivered-twice",

@@ -11,9 +11,11 @@
 //! log too, because only apply knows whether an earlier attempt of the request has succeeded.
 
 use super::budget::Budget;
+use super::conflicts::written_ranges;
 use super::failure::{OUTDATED, settle_command};
 use super::finder::Finder;
-use super::{ApplyLimits, RequestRules, StateView, Visits, probe, scan_txn};
+use super::selection::is_range;
+use super::{ApplyLimits, Change, RequestRules, StateView, Visits, probe, scan_txn, staged_delete};
 use crate::types::command_format::{COMMAND_FORMAT_4, COMMAND_FORMAT_5};
 use crate::types::findings::Findings;
 use crate::types::limits::{ENVELOPE_BYTES_MAX, KEYS_VISITED_FACTOR, REQUEST_BYTES_CEILING};
@@ -38,6 +40,9 @@ const PREPARED_BYTES_MAX: usize = REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX / 2
 pub enum Effort {
     /// A few milliseconds.
     Quick,
+    /// Like `Quick`, for a write that was outdated. Whatever a quick scan can pass is left to apply,
+    /// where no other write can intervene.
+    Contended,
     /// As much as the operation needs.
     Full,
 }
@@ -70,8 +75,15 @@ pub fn prepare<V: StateView>(
     if is_refused || !needs_preparing(operation, format) {
         return unchanged();
     }
+    let short = match effort {
+        Effort::Contended => records(QUICK_RECORDS_MAX),
+        // A run of deleted keys that this member can skip may be unknown to another member.
+        _ => Visits::of_records(SHORT_RECORDS_MAX, u64::MAX),
+    };
     match (operation, effort) {
-        (Operation::Txn(request), Effort::Quick) if format == COMMAND_FORMAT_4 => {
+        (Operation::Txn(request), Effort::Quick | Effort::Contended)
+            if format == COMMAND_FORMAT_4 =>
+        {
             let keys_visited_max = SHORT_RECORDS_MAX / KEYS_VISITED_FACTOR;
             let short = ApplyLimits { keys_visited_max, ..*limits };
             if scan_txn(view, request, &short, rules)?.is_too_long { Ok(None) } else { unchanged() }
@@ -80,10 +92,10 @@ pub fn prepare<V: StateView>(
             let scanned = scan_txn(view, request, limits, rules)?;
             Ok(Some(LogOperation::ScannedTxn(Box::new((request.clone(), scanned)))))
         }
-        (_, Effort::Quick) if probe::is_short(view, operation, limits, SHORT_RECORDS_MAX)? => {
-            unchanged()
-        }
-        (_, Effort::Quick) => {
+        (_, Effort::Quick | Effort::Contended) => {
+            if probe::is_short(view, operation, limits, short)? {
+                return unchanged();
+            }
             let finder = Finder::scanning(limits, QUICK_SPARE_KEYS);
             let found = find(view, operation, finder, records(QUICK_RECORDS_MAX))?;
             Ok(found.filter(|it| !is_too_long(it)).map(|it| with_findings(operation, it)))
@@ -119,6 +131,38 @@ pub fn refresh<V: StateView>(
     let finder = Finder::updating(limits, findings);
     let found = find(view, operation, finder, full_scan(operation, limits))?;
     Ok(found.filter(|it| !is_too_long(it)).map(|it| with_findings(operation, it)))
+}
+
+/// Returns how many deletes the result of [`prepare`] would stage if it were applied now.
+///
+/// # Errors
+/// The view's error, when the state could not be read.
+pub fn staged_ranges<V: StateView>(
+    format: u8,
+    view: &V,
+    prepared: &LogOperation,
+    limits: &ApplyLimits,
+) -> Result<usize, V::Error> {
+    let rules = RequestRules::of_format(format);
+    let executed = match prepared {
+        LogOperation::Base(Operation::RevokeLease { id } | Operation::ExpireLease { id, .. }) => {
+            let at_once = usize::try_from(limits.delete_keys_at_once_max).unwrap_or(usize::MAX);
+            let keys = view.leased_keys(*id, &[], at_once.saturating_add(1)).len();
+            return Ok(usize::from(keys > at_once && view.lease(*id).is_some()));
+        }
+        LogOperation::Base(operation @ Operation::DeleteRange(request))
+            if rules.validate(operation).is_ok() =>
+        {
+            staged_delete::stage(view, request, None, limits, rules)
+        }
+        LogOperation::Prepared(parts) if written_ranges(&parts.0).iter().any(is_range) => {
+            let mut budget = Budget::of_command(limits, rules);
+            Finder::updating(limits, &parts.1).execute(view, &parts.0, None, &mut budget).map(Some)
+        }
+        _ => Ok(None),
+    };
+    let Ok(Some((_, changes))) = settle_command(executed)? else { return Ok(0) };
+    Ok(changes.iter().filter(|change| matches!(change, Change::StageDelete(_))).count())
 }
 
 /// Evaluates an operation for its findings, and discards its changes.

@@ -11,30 +11,63 @@ use super::selection::visit;
 use super::{ApplyLimits, StateView, Visits};
 use crate::types::{CompareTarget, KeyRange, Operation, SortTarget, TxnOperation, TxnRequest};
 
-/// Returns whether a valid operation passes at most `records_max` records.
+/// Steps are short if they pass at most this many records for each key that they may delete.
+const RECORDS_PER_STEP_KEY: u64 = 2;
+
+/// Returns whether a valid operation passes no more records than `visits` allows.
 pub(super) fn is_short<V: StateView>(
     view: &V,
     operation: &Operation,
     limits: &ApplyLimits,
-    records_max: u64,
+    visits: Visits<'static>,
 ) -> Result<bool, V::Error> {
-    // A run of deleted keys that this member can skip may be unknown to another member.
-    let visits = Visits::of_records(records_max, u64::MAX);
     let mut probe = Probe { view, visits, puts: 0, put_bytes: 0 };
     let probed = match operation {
         Operation::Txn(request) => probe.txn(request),
         Operation::DeleteRange(request) if request.prev_kv => probe.range(&request.range, 0, false),
-        Operation::DeleteRange(request) => {
-            probe.first_keys(&request.range, view.revision(), limits.delete_keys_at_once_max)
-        }
+        Operation::DeleteRange(request) => probe
+            .first_keys(&request.range, view.revision(), limits.delete_keys_at_once_max)
+            .map(drop),
         Operation::ContinueDelete { revision, keys } => {
             let staged = view.staged_deletes().iter().find(|it| it.revision == *revision);
             let of_range = staged.filter(|staged| staged.lease == 0);
-            of_range.map_or(Ok(()), |staged| probe.first_keys(&staged.rest(), revision - 1, *keys))
+            of_range.map_or(Ok(()), |staged| {
+                probe.first_keys(&staged.rest(), revision - 1, *keys).map(drop)
+            })
         }
         _ => Ok(()),
     };
     Ok(settle_command(probed)?.is_ok())
+}
+
+/// Returns how many steps of `keys` keys the delete at `revision` still needs, up to `steps_max`.
+/// Returns none if they pass so many deleted keys that each must be [prepared](super::prepare()).
+///
+/// # Errors
+/// The view's error, when the state could not be read.
+pub fn short_steps<V: StateView>(
+    view: &V,
+    revision: u64,
+    keys: u64,
+    steps_max: u64,
+) -> Result<Option<u64>, V::Error> {
+    let visits = Visits::of_records(RECORDS_PER_STEP_KEY * keys * steps_max, u64::MAX);
+    let (probe, mut steps) = (Probe { view, visits, puts: 0, put_bytes: 0 }, 0);
+    for staged in view.staged_deletes().iter().filter(|it| it.revision == revision) {
+        let wanted = (steps_max - steps) * keys;
+        let found = if staged.lease == 0 {
+            settle_command(probe.first_keys(&staged.rest(), revision - 1, wanted))?
+        } else {
+            let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
+            Ok(view.leased_keys(staged.lease, &staged.cursor, wanted).len() as u64)
+        };
+        let Ok(found) = found else { return Ok(None) };
+        steps += found.div_ceil(keys).max(1);
+        if steps >= steps_max {
+            break;
+        }
+    }
+    Ok(Some(steps.clamp(1, steps_max)))
 }
 
 struct Probe<'a, V> {
@@ -85,12 +118,13 @@ impl<V: StateView> Probe<'_, V> {
         read.map_err(Failure::State)
     }
 
-    /// Passes the records up to the first existing key after `keys` others.
-    fn first_keys(&self, range: &KeyRange, at: u64, keys: u64) -> Outcome<(), V::Error> {
+    /// Passes the records up to the first existing key after `keys` others, and counts the keys.
+    fn first_keys(&self, range: &KeyRange, at: u64, keys: u64) -> Outcome<u64, V::Error> {
         let mut seen = 0;
         visit(self.view, range, at, &self.visits, &mut |_, _| {
             seen += 1;
             if seen > keys { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        })
+        })?;
+        Ok(seen)
     }
 }

@@ -51,6 +51,7 @@ mod packages;
 mod pause;
 mod persistent_faults;
 mod preseeded;
+mod progress;
 mod repair;
 mod restart;
 mod retry;

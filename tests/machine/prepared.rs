@@ -1,7 +1,8 @@
 //! Command format 5: its bytes, and how little work a write leaves to apply.
 
 use chainfire::machine::{
-    ApplyLimits, Effort, OUTDATED, StoredResponse, apply_in, prepare, refresh,
+    ApplyLimits, Effort, OUTDATED, StoredResponse, apply_in, prepare, refresh, short_steps,
+    staged_ranges,
 };
 use chainfire::types::command::{CommandDecodeError, stamp, wall_time_ms};
 use chainfire::types::{
@@ -273,5 +274,25 @@ fn a_command_of_an_earlier_format_gets_no_wall_time() {
     for format in [1, 2, 4] {
         let encoded = of_cluster(put("key", "value")).encode_in(format);
         assert_eq!((wall_time_ms(&encoded), stamp(encoded.clone(), 7)), (None, encoded));
+    }
+}
+
+#[test]
+fn the_leader_foresees_staged_deletes_and_combines_only_steps_that_pass_few_deleted_keys() {
+    let (mut store, limits) = (large_store(), ApplyLimits::default());
+    let groups =
+        |from: u32, to: u32| KeyRange::between(format!("live/{from:03}"), format!("live/{to:03}"));
+    let two_ranges = all_of(vec![txn_delete(groups(50, 100)), txn_delete(groups(100, 140))]);
+    for (operation, ranges, steps) in [
+        (delete(groups(0, 20)), 0, Some(1)),
+        (delete(groups(20, 50)), 1, Some(3)),
+        (Operation::Txn(two_ranges), 2, Some(9)),
+        (delete(KeyRange::all()), 1, None),
+    ] {
+        let (before, prepared) = (store.deletes.len(), prepared(&store, &operation, &limits));
+        assert_eq!(staged_ranges(5, &store, &prepared, &limits), Ok(ranges), "{operation:?}");
+        store.apply_prepared(&of_cluster(operation), prepared, &limits);
+        assert_eq!(store.deletes.len() - before, ranges);
+        assert_eq!(short_steps(&store, store.revision, 500, 10), Ok(steps));
     }
 }

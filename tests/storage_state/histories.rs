@@ -96,7 +96,9 @@ impl History {
         let mut entries = Vec::new();
         for offset in 0..=self.generator.below(4) {
             let revisions = self.revisions();
-            let command = match self.model.deletes.first() {
+            // The deletes advance in any order.
+            let turn = next_index(&self.store) as usize % self.model.deletes.len().max(1);
+            let command = match self.model.deletes.get(turn) {
                 Some(staged) if self.generator.chance(15) => {
                     let operation =
                         Operation::ContinueDelete { revision: staged.revision, keys: 9 };

@@ -152,10 +152,14 @@ impl Engine {
 
     /// Returns when a request with this deadline stops waiting for a leader.
     pub(super) fn leader_wait_deadline(&self, deadline: Instant) -> Instant {
-        let now = Instant::now();
-        let left = deadline.saturating_duration_since(now);
+        self.response_deadline(deadline).min(Instant::now() + LEADER_WAIT_MAX)
+    }
+
+    /// Returns when a request must stop waiting, so that its error still arrives by `deadline`.
+    pub(super) fn response_deadline(&self, deadline: Instant) -> Instant {
+        let left = deadline.saturating_duration_since(Instant::now());
         let margin = (left / 4).clamp(RESPONSE_MARGIN_MIN, RESPONSE_MARGIN_MAX);
-        deadline.checked_sub(margin).unwrap_or(deadline).min(now + LEADER_WAIT_MAX)
+        deadline.checked_sub(margin).unwrap_or(deadline)
     }
 
     /// Waits briefly for a new leader. Fails once `give_up` has passed.

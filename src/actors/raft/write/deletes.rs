@@ -1,24 +1,32 @@
-//! Drives large deletes. A delete of many keys is staged first, and the leader then proposes one
-//! step after another until all keys are deleted.
+//! Drives large deletes. A delete of many keys is staged first, and the leader then proposes
+//! rounds of steps until all keys are deleted. The deletes take turns, so that a small one does not
+//! wait until a large one has finished.
 //!
 //! Every node runs this loop, but only the leader proposes, so a new leader resumes where the last
 //! one stopped. A duplicate step is harmless, and a lost one is proposed again.
 //!
 //! # Pacing
 //! A step has as many keys as this machine applies in a few milliseconds, because other writes may
-//! have to wait for it. While there are other writes, the leader pauses after each step for as long
-//! as the step took. It also waits while its flusher is behind.
+//! have to wait for it. A round has one step, or several if a commit takes much longer than that.
+//! While there are other writes, the leader pauses after each round for as long as it took. It also
+//! waits while its flusher is behind.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
+use super::large_writes::Attempt;
 use crate::actors::raft::engine::Leadership;
+use crate::machine;
 use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::blocking;
 use crate::types::limits::DELETE_STEP_KEYS;
-use crate::types::{DeleteRangeResponse, Operation, OperationResponse, RequestError};
+use crate::types::{
+    DeleteRangeResponse, LogOperation, Operation, OperationResponse, RequestError, StagedDelete,
+};
 
 /// The timeout of one step.
 const STEP_MAX: Duration = Duration::from_secs(5);
@@ -34,6 +42,10 @@ const STEP_LONG: Duration = Duration::from_millis(8);
 const STEP_SHORT: Duration = Duration::from_millis(3);
 /// The minimum number of keys in a step, and the number in the first step.
 const STEP_KEYS_MIN: u64 = 64;
+/// A round has one step for each time that this fits into the duration of a commit.
+const COMMIT_PER_STEP: Duration = Duration::from_millis(25);
+/// The maximum number of steps in a round.
+const ROUND_STEPS_MAX: u64 = 16;
 /// How long a caller waits at most before it gets a progress report.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -49,20 +61,33 @@ fn next_keys(keys: u64, took: Duration) -> u64 {
     next.clamp(STEP_KEYS_MIN, DELETE_STEP_KEYS)
 }
 
+/// Returns the number of steps in the next round, given the duration of the last commit.
+fn next_steps(commit: Duration) -> u64 {
+    let steps = commit.as_millis() / COMMIT_PER_STEP.as_millis();
+    u64::try_from(steps).unwrap_or(u64::MAX).clamp(1, ROUND_STEPS_MAX)
+}
+
+/// Returns the revision of the delete whose turn follows that of the delete at `last`. The turns go
+/// from the newest to the oldest, so that a stream of new deletes cannot starve an old one.
+fn next_delete(open: &[StagedDelete], last: u64) -> Option<u64> {
+    open.iter().rfind(|staged| staged.revision < last).or(open.last()).map(|it| it.revision)
+}
+
 impl Writes {
     /// Drives staged deletes while this node leads. Runs until consensus stops.
     pub async fn drive_deletes(self: Arc<Self>) {
         let mut deletes = self.engine.state().staged_deletes();
         let mut server = self.engine.server().clone();
-        let mut keys = STEP_KEYS_MIN;
+        let (mut last, mut keys, mut steps) = (0, STEP_KEYS_MIN, 1);
         loop {
-            let next = deletes.borrow_and_update().open.first().map(|staged| staged.revision);
+            let next = next_delete(&deletes.borrow_and_update().open, last);
             server.update();
             match next {
                 Some(revision) if self.engine.leadership() == Leadership::Local => {
-                    let taken = self.delete_step(revision, keys).await;
-                    keys = next_keys(keys, self.engine.state().last_delete_step());
-                    if !taken {
+                    if let Some(commit) = self.delete_round(revision, keys, steps).await {
+                        keys = next_keys(keys, self.engine.state().last_delete_step());
+                        (last, steps) = (revision, next_steps(commit));
+                    } else {
                         tokio::select! {
                             () = sleep(PAUSE) => {}
                             changed = server.changed() => if changed.is_err() { return },
@@ -77,8 +102,9 @@ impl Writes {
         }
     }
 
-    /// Proposes one step and pauses after it. Returns whether the step was applied.
-    async fn delete_step(&self, revision: u64, keys: u64) -> bool {
+    /// Proposes a round and pauses after it. If it was applied, returns how long it took apart from
+    /// applying its steps.
+    async fn delete_round(&self, revision: u64, keys: u64, steps: u64) -> Option<Duration> {
         while self.engine.state().is_flusher_behind() {
             sleep(FLUSH_POLL).await;
         }
@@ -86,19 +112,60 @@ impl Writes {
         if self.engine.state().space(0).budget.growable == 0 {
             tracing::warn!(revision, "a delete is paused because the disk is full; add disk space");
             sleep(STEP_MAX).await;
-            return false;
+            return None;
         }
-        let write = ForwardedWrite::of_cluster(Operation::ContinueDelete { revision, keys });
         let started = Instant::now();
-        if let Err(error) = self.propose_local(write, started + STEP_MAX).await {
-            tracing::debug!(revision, %error, "a delete step failed; retrying");
-            return false;
-        }
+        let steps = self
+            .propose_steps(revision, keys, steps)
+            .await
+            .inspect_err(
+                |error| tracing::debug!(revision, %error, "a delete step failed; retrying"),
+            )
+            .ok()?;
+        let took = started.elapsed();
         crate::failpoint::crash_point("delete.after_step");
         if self.proposals.read().pending > 0 {
-            sleep(started.elapsed().min(STEP_PAUSE_MAX)).await;
+            sleep(took.min(STEP_PAUSE_MAX)).await;
         }
-        true
+        Some(took.saturating_sub(self.engine.state().last_delete_step().mul_f64(steps as f64)))
+    }
+
+    /// Proposes up to `steps_max` steps together, and returns their number.
+    async fn propose_steps(
+        &self,
+        revision: u64,
+        keys: u64,
+        steps_max: u64,
+    ) -> Result<u64, RequestError> {
+        self.engine.trust().check_serves()?;
+        let write = ForwardedWrite::of_cluster(Operation::ContinueDelete { revision, keys });
+        let (state, deadline) = (self.engine.state().clone(), Instant::now() + STEP_MAX);
+        let steps =
+            blocking(move || machine::short_steps(&state.view()?, revision, keys, steps_max));
+        let Some(steps) = steps.await.map_err(|error| self.engine.unreadable(&error))? else {
+            // The findings for a step depend on the step before it.
+            return self.propose_local(write, deadline).await.map(|_| 1);
+        };
+        let format = self.members.format_for(&write.operation)?;
+        let commits =
+            (0..steps).map(|_| self.commit(&write, write.operation.clone(), format, deadline));
+        for attempt in join_all(commits).await {
+            match attempt {
+                Attempt::Done(Ok(_)) | Attempt::Outdated => {}
+                Attempt::Done(Err(error)) => return Err(error),
+                Attempt::NotAccepted(reason) => return Err(RequestError::Unavailable { reason }),
+            }
+        }
+        Ok(steps)
+    }
+
+    /// Returns whether an operation compacts history that an unfinished delete still needs.
+    pub(super) fn compacts_open_delete(&self, operation: &LogOperation) -> bool {
+        let Some(Operation::Compact(request)) = operation.base() else { return false };
+        let current = self.engine.state().applied().borrow().revision;
+        let first =
+            self.engine.state().staged_deletes().borrow().open.first().map(|it| it.revision);
+        first.is_some_and(|first| (first..=current).contains(&request.revision))
     }
 
     /// Replaces a `DeleteStaged` response with the delete's final response, once it is complete.
@@ -177,6 +244,14 @@ impl Writes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::KeyRange;
+
+    #[test]
+    fn deletes_take_turns_and_a_transaction_has_one_for_all_its_ranges() {
+        let open = [3, 5, 5, 9].map(|revision| StagedDelete::of_range(revision, KeyRange::all()));
+        assert_eq!([0, 3, 4, 5, 9].map(|last| next_delete(&open, last)), [9, 9, 3, 3, 5].map(Some));
+        assert_eq!(next_delete(&[], 3), None);
+    }
 
     #[test]
     fn a_step_has_as_many_keys_as_are_applied_in_a_few_milliseconds() {

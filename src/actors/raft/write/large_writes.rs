@@ -38,6 +38,8 @@ pub(super) enum Attempt {
     Done(Result<AppliedWrite, RequestError>),
     /// The write is in no log, or its command has changed nothing and left no response.
     NotAccepted(String),
+    /// Other writes came first, so the write must be prepared again. It has changed nothing.
+    Outdated,
 }
 
 /// The large writes in flight, by request ID.

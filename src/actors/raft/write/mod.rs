@@ -2,8 +2,9 @@
 //!
 //! `propose` is the main path. It uses `queue` (batching into log entries), `large_writes` (retries
 //! of large writes) and `counts`. The leader rejects writes when a member is out of `space`, drives
-//! large `deletes` in steps, and runs a write's long `scans` before proposing it. A follower
-//! uses `forward` to send writes to the leader, in `batches` where possible.
+//! large `deletes` in steps, and runs a write's long `scans` before proposing it. Writes that
+//! compete take `turns`. A follower uses `forward` to send writes to the leader, in `batches` where
+//! possible.
 
 mod batch_queue;
 mod batches;
@@ -17,6 +18,7 @@ mod scans;
 mod space;
 mod space_reports;
 mod tombstones;
+mod turns;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -28,6 +30,7 @@ use self::large_writes::LargeWrites;
 use self::queue::ProposalQueue;
 use self::scans::LongScans;
 use self::space::Limits;
+use self::turns::Turns;
 use super::clock::Timekeeper;
 use super::engine::Engine;
 use super::members::RaftMembers;
@@ -48,6 +51,7 @@ pub struct Writes {
     large_writes: LargeWrites,
     limits: Limits,
     scans: LongScans,
+    turns: Turns,
     /// The index of the last forwarded write that this node did not apply in time.
     late_for: AtomicU64,
 }
@@ -76,6 +80,7 @@ impl Writes {
             large_writes,
             limits,
             scans,
+            turns: Turns::default(),
             late_for,
         }
     }

@@ -5,9 +5,12 @@
 //!   the response is either the state machine's or [`RequestError::OutcomeUnknown`].
 //! - A node that receives a forwarded write never forwards it again. The first node repeats a write
 //!   only if it is certain that the last attempt was not applied.
+//! - A write that apply would refuse only because of unfinished deletes waits before it enters the
+//!   log. Apply stores a refusal under the request's ID, so no retry could succeed.
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
@@ -18,17 +21,20 @@ use super::Writes;
 use super::counts::Pending;
 use super::large_writes::{Attempt, Outcome};
 use super::queue::ProposedEntry;
-use super::scans::CONTENDED;
+use super::turns::Turn;
 use crate::actors::raft::engine::Leadership;
 use crate::clock;
 use crate::consensus::{EncodedCommands, OutcomeCallback, TypeConfig};
-use crate::machine::OUTDATED;
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::runtime::with_deadline;
 use crate::telemetry::SlowPart;
 use crate::types::command::stamp;
 use crate::types::entry_commands::join_commands;
-use crate::types::{LogCommand, LogOperation, OperationResponse, RequestError};
+use crate::types::{LogCommand, LogOperation, Operation, OperationResponse, Refusal, RequestError};
+
+/// How often a waiting write checks the state and the leadership.
+const WAIT_POLL: Duration = Duration::from_millis(25);
 
 impl Writes {
     /// Proposes a write on any node and returns the state machine's response.
@@ -37,7 +43,8 @@ impl Writes {
         write: &ForwardedWrite,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        let give_up = self.engine.leader_wait_deadline(deadline);
+        // The wait for a leader begins with the first failure, because an attempt can wait long.
+        let (latest, mut give_up) = (self.engine.response_deadline(deadline), None);
         loop {
             let attempt = match self.engine.leadership() {
                 Leadership::Local => self.propose_here(write, deadline).await,
@@ -50,7 +57,13 @@ impl Writes {
                 Attempt::Done(result) => {
                     return self.finished(result.map(|applied| applied.response), deadline).await;
                 }
-                Attempt::NotAccepted(reason) => self.engine.await_leader(give_up, reason).await?,
+                Attempt::NotAccepted(reason) => {
+                    let give_up = give_up.get_or_insert_with(|| {
+                        self.engine.leader_wait_deadline(deadline).min(latest)
+                    });
+                    self.engine.await_leader(*give_up, reason).await?;
+                }
+                Attempt::Outdated => unreachable!("the leader prepares an outdated write again"),
             }
         }
     }
@@ -66,6 +79,7 @@ impl Writes {
         match self.propose_here(&write, deadline).await {
             Attempt::Done(result) => result,
             Attempt::NotAccepted(reason) => Err(RequestError::Unavailable { reason }),
+            Attempt::Outdated => unreachable!("the leader prepares an outdated write again"),
         }
     }
 
@@ -73,23 +87,105 @@ impl Writes {
         if Instant::now() >= deadline {
             return Attempt::Done(Err(RequestError::DeadlinePassed));
         }
-        if let Some(earlier) = self.large_writes.joined(write) {
-            return attempted(earlier, deadline).await;
+        let (mut turn, give_up) =
+            (self.turns.begin(write), self.engine.response_deadline(deadline));
+        loop {
+            let attempt = match self.large_writes.joined(write) {
+                Some(earlier) => attempted(earlier, deadline).await,
+                None => match self.admit(write, &mut turn, give_up, deadline).await {
+                    Ok(Some((operation, format))) => {
+                        self.commit(write, operation, format, deadline).await
+                    }
+                    Ok(None) => Attempt::Outdated,
+                    Err(RequestError::Unavailable { reason }) => Attempt::NotAccepted(reason),
+                    Err(refusal) => Attempt::Done(Err(refusal)),
+                },
+            };
+            match &attempt {
+                Attempt::Outdated if planted(Fault::ScanStarves) => {}
+                Attempt::Outdated => turn.note_outdated(),
+                Attempt::NotAccepted(_) => return attempt,
+                Attempt::Done(Err(error)) if error.is_retryable() => return attempt,
+                Attempt::Done(_) => {
+                    turn.finish();
+                    return attempt;
+                }
+            }
+            if Instant::now() >= give_up {
+                return Attempt::NotAccepted(Refusal::Outdated.to_string());
+            }
         }
-        let format = match self.members.format_for(&write.operation) {
-            Ok(format) => format,
-            Err(refused) => return Attempt::Done(Err(refused)),
-        };
-        match self.await_space(&write.operation, deadline).await {
-            Ok(()) => {}
-            Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
-            Err(refusal) => return Attempt::Done(Err(refusal)),
+    }
+
+    /// Waits until a write may enter the log, and returns what to propose in which format. Returns
+    /// `None` if its scan is already outdated.
+    async fn admit(
+        &self,
+        write: &ForwardedWrite,
+        turn: &mut Turn<'_>,
+        give_up: Instant,
+        deadline: Instant,
+    ) -> Result<Option<(LogOperation, u8)>, RequestError> {
+        let (state, operation) = (self.engine.state(), &write.operation);
+        let open = || state.staged_deletes().borrow().open.len();
+        // A client polls its staged delete by retrying it. Apply only repeats the stored response.
+        if let Some(request) = write.request_id.filter(|_| operation.may_take_long())
+            && state.view().map_err(|error| self.engine.unreadable(&error))?.has_response(&request)
+        {
+            return Ok(Some((operation.clone(), self.members.format_for(operation)?)));
         }
-        let command = match self.scanned(write, format, deadline).await {
-            Ok(operation) => self.command(write, operation).encode_in(format),
-            Err(RequestError::Unavailable { reason }) => return Attempt::NotAccepted(reason),
-            Err(refusal) => return Attempt::Done(Err(refusal)),
-        };
+        self.wait_until(give_up, || !turn.is_held()).await?;
+        loop {
+            // Leases expire in rounds, and the others must not wait for this one. It keeps its turn.
+            if matches!(operation.base(), Some(Operation::ExpireLease { .. }))
+                && !turn.try_stage(open)
+            {
+                return Err(RequestError::Overloaded { retry_after_ms: 0 });
+            }
+            let is_ready = || turn.try_stage(open) && !self.compacts_open_delete(operation);
+            self.wait_until(give_up, is_ready).await?;
+            let format = self.members.format_for(operation)?;
+            self.await_space(operation, deadline).await?;
+            let Some(long) = operation.base().filter(|it| it.may_take_long()) else {
+                return Ok(Some((operation.clone(), format)));
+            };
+            let Some(prepared) = Box::pin(self.prepare(long, format, turn, give_up)).await? else {
+                return Ok(None);
+            };
+            turn.claim_staging(prepared.staged_ranges);
+            if turn.try_stage(open) {
+                return Ok(Some((prepared.operation, format)));
+            }
+        }
+    }
+
+    /// Waits for a condition while this node leads, at most until `give_up`.
+    pub(super) async fn wait_until(
+        &self,
+        give_up: Instant,
+        mut is_ready: impl FnMut() -> bool,
+    ) -> Result<(), RequestError> {
+        loop {
+            let released = self.turns.released();
+            if is_ready() {
+                return Ok(());
+            }
+            if Instant::now() >= give_up || !self.engine.is_leader() {
+                return Err(Refusal::Outdated.into());
+            }
+            let _polls = timeout_at(give_up.min(Instant::now() + WAIT_POLL), released).await;
+        }
+    }
+
+    /// Appends `operation` to the log on behalf of `write`, and waits until it is applied.
+    pub(super) async fn commit(
+        &self,
+        write: &ForwardedWrite,
+        operation: LogOperation,
+        format: u8,
+        deadline: Instant,
+    ) -> Attempt {
+        let command = self.command(write, operation).encode_in(format);
         let bytes = command.len();
         let pending = self.proposals.begin(bytes);
         let may_take_long = write.operation.may_take_long();
@@ -159,8 +255,8 @@ fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResu
             for (caller, response) in waiting.into_iter().zip(written.data.0) {
                 let _ = caller.send(match response {
                     Ok(response) => Attempt::Done(Ok(AppliedWrite { index, response })),
-                    Err(refusal) if refusal == OUTDATED => {
-                        Attempt::NotAccepted(CONTENDED.to_owned())
+                    Err(refusal) if Refusal::of_apply(&refusal) == Some(Refusal::Outdated) => {
+                        Attempt::Outdated
                     }
                     Err(refusal) => Attempt::Done(Err(refusal.into())),
                 });
@@ -179,7 +275,7 @@ async fn committed(outcome: oneshot::Receiver<Attempt>, pending: Pending) -> Att
     let attempt = outcome.await.unwrap_or_else(|_dropped| unknown("consensus stopped"));
     match &attempt {
         Attempt::Done(Ok(_) | Err(RequestError::Operation(_))) => pending.committed(),
-        Attempt::NotAccepted(reason) if reason == CONTENDED => pending.committed(),
+        Attempt::Outdated => pending.committed(),
         _ => {}
     }
     attempt

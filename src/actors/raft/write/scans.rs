@@ -1,8 +1,8 @@
 //! Scans the long ranges of a write on the leader before it enters the log, so that they do not hold
 //! up apply ([`machine::prepare`]).
 //!
-//! One long scan runs at a time. It continues when its caller gives up, and a retry picks up its
-//! result.
+//! One long scan runs at a time, in the order of arrival. It continues when its caller gives up, and
+//! a retry picks up its result.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,24 +11,30 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
+use super::turns::Turn;
 use crate::failpoint::crash_point;
 use crate::machine::{self, ApplyLimits, Effort};
-use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
-use crate::storage::{StateStore, StorageError};
+use crate::storage::StorageError;
 use crate::sync::Mutex;
-use crate::types::{LogOperation, Operation, RequestError, RequestName};
+use crate::types::{LogOperation, Operation, RequestError};
 
 /// How many results are kept for a retry, and for how long.
 const WAITING_MAX: usize = 8;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Why a write is prepared again.
-pub(super) const CONTENDED: &str =
-    "the write is waiting for other writes to its ranges, or for large deletes";
+/// Why a write was not proposed in time.
+const SCANNING: &str = "the ranges of the write are still being read";
 
 /// The operation to propose, or `None` if it must be prepared again.
-type Prepared = Result<Option<LogOperation>, StorageError>;
+type Scanned = Result<Option<LogOperation>, StorageError>;
+
+/// A write that is ready for the log.
+pub(super) struct Prepared {
+    pub(super) operation: LogOperation,
+    /// How many deletes it would stage in the present state.
+    pub(super) staged_ranges: usize,
+}
 
 /// The long scans of this leader.
 #[derive(Clone, Debug, Default)]
@@ -38,42 +44,11 @@ pub(super) struct LongScans {
 }
 
 impl LongScans {
-    async fn prepare(
-        &self,
-        state: &StateStore,
-        operation: &Operation,
-        request_id: Option<RequestName>,
-        format: u8,
-    ) -> Prepared {
-        let limits = ApplyLimits::default();
-        let prepare = |effort| {
-            let (state, operation) = (state.clone(), operation.clone());
-            move || {
-                let view = state.view()?;
-                // A client polls a staged delete by retrying it, and must not wait for a scan each time.
-                if request_id.is_some_and(|request| view.has_response(&request)) {
-                    return Ok(Some(operation.into()));
-                }
-                machine::prepare(format, &view, &operation, &limits, effort)
-            }
-        };
-        if let Some(prepared) = blocking(prepare(Effort::Quick)).await? {
-            return Ok(Some(prepared));
-        }
-        let Some(scanned) = self.scan(operation, prepare(Effort::Full)).await? else {
-            return Ok(None);
-        };
-        let state = state.clone();
-        let refreshed = blocking(move || machine::refresh(&state.view()?, scanned, &limits)).await;
-        self.finished.lock().retain(|(scanned, ..)| scanned != operation);
-        refreshed
-    }
-
     async fn scan(
         &self,
         operation: &Operation,
-        scan: impl FnOnce() -> Prepared + Send + 'static,
-    ) -> Prepared {
+        scan: impl FnOnce() -> Scanned + Send + 'static,
+    ) -> Scanned {
         if let Some(scanned) = self.result_for(operation) {
             return Ok(Some(scanned));
         }
@@ -105,26 +80,64 @@ impl LongScans {
 }
 
 impl Writes {
-    /// Returns the operation to propose in `format`. One with long ranges carries the results of their
-    /// scans.
-    pub(super) async fn scanned(
+    /// Prepares an operation for a command of `format`. One with long ranges carries the results of
+    /// their scans. Returns `None` if those are already outdated.
+    pub(super) async fn prepare(
         &self,
-        write: &ForwardedWrite,
+        operation: &Operation,
         format: u8,
-        deadline: Instant,
-    ) -> Result<LogOperation, RequestError> {
-        let ForwardedWrite { operation, request_id, .. } = write;
-        let Some(operation) = operation.base().filter(|it| machine::needs_preparing(it, format))
-        else {
-            return Ok(operation.clone());
+        turn: &mut Turn<'_>,
+        give_up: Instant,
+    ) -> Result<Option<Prepared>, RequestError> {
+        // The write's turn decides when it may stage its deletes.
+        let limits = ApplyLimits { deletes_staged_max: usize::MAX, ..ApplyLimits::default() };
+        let counted = move |view: &_, operation: Option<LogOperation>| {
+            let Some(operation) = operation else { return Ok(None) };
+            let staged_ranges = machine::staged_ranges(format, view, &operation, &limits)?;
+            Ok(Some(Prepared { operation, staged_ranges }))
         };
-        let unavailable = |reason: &str| RequestError::Unavailable { reason: reason.to_owned() };
-        let prepare =
-            Box::pin(self.scans.prepare(self.engine.state(), operation, *request_id, format));
-        let prepared = timeout_at(self.engine.leader_wait_deadline(deadline), prepare).await;
-        prepared
-            .map_err(|_| unavailable("the ranges of the write are still being read"))?
-            .map_err(|error| self.engine.unreadable(&error))?
-            .ok_or_else(|| unavailable(CONTENDED))
+        let owned = || (self.engine.state().clone(), operation.clone());
+        let effort = if turn.times_outdated() == 1 { Effort::Contended } else { Effort::Quick };
+        let (state, request) = owned();
+        let quick = move || {
+            let view = state.view()?;
+            counted(&view, machine::prepare(format, &view, &request, &limits, effort)?)
+        };
+        let prepared = match operation {
+            // The keys of a lease are in memory.
+            Operation::RevokeLease { .. } | Operation::ExpireLease { .. } => {
+                quick().map_err(|error| self.engine.unreadable(&error))?
+            }
+            _ => self.read_until(give_up, blocking(quick)).await?,
+        };
+        if prepared.is_some() {
+            return Ok(prepared);
+        }
+        self.wait_until(give_up, || turn.try_scan()).await?;
+        let (state, request) = owned();
+        let full =
+            move || machine::prepare(format, &state.view()?, &request, &limits, Effort::Full);
+        let scanned = self.read_until(give_up, self.scans.scan(operation, full)).await?;
+        turn.finish_scan();
+        let Some(scanned) = scanned else { return Ok(None) };
+        let state = self.engine.state().clone();
+        let refreshed = blocking(move || {
+            let view = state.view()?;
+            counted(&view, machine::refresh(&view, scanned, &limits)?)
+        });
+        let refreshed = self.read_until(give_up, refreshed).await?;
+        self.scans.finished.lock().retain(|(scanned, ..)| scanned != operation);
+        Ok(refreshed)
+    }
+
+    async fn read_until<T>(
+        &self,
+        give_up: Instant,
+        read: impl Future<Output = Result<T, StorageError>>,
+    ) -> Result<T, RequestError> {
+        timeout_at(give_up, read)
+            .await
+            .map_err(|_| RequestError::Unavailable { reason: SCANNING.to_owned() })?
+            .map_err(|error| self.engine.unreadable(&error))
     }
 }
