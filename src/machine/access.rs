@@ -123,15 +123,10 @@ fn validate_password(user: &str, password: &Password) -> Result<(), AccessError>
 }
 
 fn validate_name(what: &str, name: &str, rules: RequestRules) -> Result<(), AccessError> {
-    if rules.is_name(name) {
+    if (rules.fixed().is_name)(name) {
         return Ok(());
     }
-    // Commands in format 1, which Chainfire 0.1 wrote, have stricter rules for names.
-    let what = match rules.is_format_1() {
-        true => format!("name of a {what}: give 1 to 128 of the characters a-z A-Z 0-9 . _ -"),
-        false => format!("{what} name: use 1 to 256 bytes, no control characters and no leading @"),
-    };
-    Err(AccessError::Invalid { what })
+    Err(AccessError::Invalid { what: (rules.fixed().invalid_name)(what) })
 }
 
 fn validate_key_id(id: &str) -> Result<(), AccessError> {

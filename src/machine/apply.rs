@@ -4,15 +4,14 @@
 //! Apply never fails because of the content of a request. A refusal is a response and is recorded
 //! like any other, so that a retry is refused in the same way. Apply fails only when the state
 //! cannot be read. The one response that is not recorded is [`OUTDATED`].
+//!
+//! These are the rules of the newest command format. [`legacy`] has those of the earlier ones.
 
 use std::sync::Arc;
 
 use crate::types::access::AccessOperation;
-use crate::types::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_5};
 use crate::types::conditions::READ_ONLY;
-use crate::types::findings::Findings;
 use crate::types::import::{IN_PROGRESS, is_held_back};
-use crate::types::scanned::Scanned;
 use crate::types::{
     Command, LogCommand, LogOperation, Operation, OperationError, OperationResponse,
 };
@@ -28,15 +27,15 @@ use super::finder::Finder;
 use super::import;
 use super::invariants;
 use super::lease;
+use super::legacy;
 use super::node_registry;
 use super::permission;
 use super::prepare::needs_preparing;
 use super::put::put;
-use super::scans::Scans;
 use super::session::{self, Admission};
 use super::staged_delete;
 use super::store_records;
-use super::txn::txn;
+use super::txn::{Scanning, txn};
 use super::wording;
 use super::{ApplyLimits, Change, RequestRules, StateView, StoredResponse};
 
@@ -96,12 +95,8 @@ pub fn apply_logged<V: StateView>(
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
     // A retry may carry different scan results, or none.
-    let (operation, scanned, findings) = match &command.operation {
-        LogOperation::ScannedTxn(txn) => (Some(Operation::Txn(txn.0.clone())), Some(&txn.1), None),
-        LogOperation::Prepared(prepared) => (Some(prepared.0.clone()), None, Some(&prepared.1)),
-        _ => (None, None, None),
-    };
-    let unwrapped = operation.map(|operation| LogCommand {
+    let logged = &command.operation;
+    let unwrapped = logged.unprepared().map(|operation| LogCommand {
         operation: operation.into(),
         principal: command.principal.clone(),
         ..*command
@@ -115,19 +110,17 @@ pub fn apply_logged<V: StateView>(
         }
     };
     let rules = RequestRules::of_format(format);
-    let encoded = command.operation.base().filter(|_| format == COMMAND_FORMAT_2);
-    let decoded = encoded.and_then(LogOperation::from_format_2);
-    let decoded = decoded.map(|operation| LogCommand { operation, ..command.clone() });
+    let decoded = legacy::reserved::decode(command, rules);
     let command = decoded.as_ref().unwrap_or(command);
     let refusal = rules.validate_logged(&command.operation).err();
     let executed = match refusal.or_else(|| permission::refusal(view, command, rules)) {
         Some(refusal) => Err(refusal),
-        None => execute(view, command, Preparation { scanned, findings }, now_ms, limits, rules)?,
+        None => execute(view, command, logged, now_ms, limits, rules)?,
     };
     // The leader has found that the command fits its budget, so the state has changed since.
     let was_prepared = || {
-        format >= COMMAND_FORMAT_5
-            && findings.is_none_or(|findings| findings.refusal.is_none())
+        rules.fixed().has_findings
+            && !matches!(logged, LogOperation::Prepared(parts) if parts.1.refusal.is_some())
             && command.operation.base().is_some_and(|operation| needs_preparing(operation, format))
     };
     let (response, mut changes) = match executed {
@@ -146,21 +139,15 @@ pub fn apply_logged<V: StateView>(
     Ok(Applied { response, changes })
 }
 
-/// What the leader has added to a command, in format 4 or in a later one.
-#[derive(Clone, Copy)]
-struct Preparation<'a> {
-    scanned: Option<&'a Scanned>,
-    findings: Option<&'a Findings>,
-}
-
 /// The response to an operation and its changes, or the refusal.
-type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
+pub(super) type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 
-/// Executes a command, which must be valid and permitted.
+/// Executes a command, which must be valid and permitted. `logged` is its operation as the leader
+/// prepared it.
 fn execute<V: StateView>(
     view: &V,
     command: &LogCommand,
-    preparation: Preparation<'_>,
+    logged: &LogOperation,
     now_ms: u64,
     limits: &ApplyLimits,
     rules: RequestRules,
@@ -170,7 +157,7 @@ fn execute<V: StateView>(
     }
     match &command.operation {
         LogOperation::Base(operation) => {
-            execute_base(view, command, (operation, preparation), now_ms, limits, rules)
+            execute_base(view, command, (operation, logged), now_ms, limits, rules)
         }
         LogOperation::Import(step) => {
             let by = (&command.principal, now_ms);
@@ -214,7 +201,7 @@ fn changes_data(command: &LogCommand) -> bool {
 fn execute_base<V: StateView>(
     view: &V,
     command: &LogCommand,
-    (operation, Preparation { scanned, findings }): (&Operation, Preparation<'_>),
+    (operation, logged): (&Operation, &LogOperation),
     now_ms: u64,
     limits: &ApplyLimits,
     rules: RequestRules,
@@ -225,16 +212,17 @@ fn execute_base<V: StateView>(
     if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
         return Ok(Err(refusal));
     }
+    if let Some(executed) = legacy::scans::execute(view, logged, limits, rules)? {
+        return Ok(executed);
+    }
     let mut draft = Draft::new(view);
     let mut budget = Budget::of_command(limits, rules);
-    if let Some(findings) = findings {
-        let mut finder = Finder::updating(limits, findings);
-        return match &findings.refusal {
-            Some(refusal) => Ok(Err(refusal.clone())),
-            None => {
-                settle_command(finder.execute(view, operation, command.request_id, &mut budget))
-            }
-        };
+    if let LogOperation::Prepared(parts) = logged {
+        if let Some(refusal) = &parts.1.refusal {
+            return Ok(Err(refusal.clone()));
+        }
+        let mut finder = Finder::updating(limits, &parts.1);
+        return settle_command(finder.execute(view, operation, command.request_id, &mut budget));
     }
     let response = match operation {
         Operation::Put(request) => {
@@ -247,9 +235,9 @@ fn execute_base<V: StateView>(
             }
             delete_range(&mut draft, request, &mut budget).map(OperationResponse::DeleteRange)
         }
-        Operation::Txn(request) => Scans::of(view, scanned, limits.visits_max(rules))
-            .and_then(|mut scans| txn(&mut draft, request, &mut budget, &mut scans))
-            .map(OperationResponse::Txn),
+        Operation::Txn(request) => {
+            txn(&mut draft, request, &mut budget, &mut Scanning).map(OperationResponse::Txn)
+        }
         Operation::ContinueDelete { revision, keys } => {
             return settle_command(staged_delete::continue_delete(view, *revision, *keys, limits));
         }

@@ -17,18 +17,16 @@
 //!   updates it.
 //! - Replicated time stops while there is no leader, which extends every lease by that long.
 
-use crate::access::{Action, Grants};
-use crate::types::command_format::COMMAND_FORMAT_5;
+use crate::access::Grants;
 use crate::types::limits::{LEASE_TTL_SECONDS_MAX, LEASE_TTL_SECONDS_MIN};
 use crate::types::{
-    DeleteRangeRequest, GrantLeaseRequest, GrantLeaseResponse, KeyRange, Lease, LeaseId,
-    LogCommand, Operation, OperationError, OperationResponse, RenewLeasesResponse, StagedDelete,
-    TxnOperation, TxnRequest,
+    GrantLeaseRequest, GrantLeaseResponse, KeyRange, Lease, LeaseId, LogCommand, Operation,
+    OperationError, OperationResponse, RenewLeasesResponse, StagedDelete, TxnOperation, TxnRequest,
 };
 
 use super::draft::Draft;
 use super::failure::{Failure, Outcome};
-use super::{ApplyLimits, Change, LeaseLimits, RequestRules, StateView};
+use super::{ApplyLimits, Change, LeaseLimits, RequestRules, StateView, legacy};
 
 /// The response and the changes of a lease operation.
 type LeaseOutcome<E> = Outcome<(OperationResponse, Vec<Change>), E>;
@@ -114,19 +112,13 @@ pub(super) fn revoke<V: StateView>(
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
     }
-    if rules.format < COMMAND_FORMAT_5 {
-        check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
-    } else {
-        check_may_write_leases(view, command, &[id], u64::MAX, rules)?;
-    }
+    legacy::leases::check_revoke(view, command, id, limits, rules)
+        .unwrap_or_else(|| check_may_write_leases(view, command, &[id], u64::MAX, rules))?;
     remove_with_keys(view, id, limits)
 }
 
 /// Refuses to attach keys to another user's lease, unless the writer may write every key of that
 /// lease. Otherwise the lease's owner might no longer be able to revoke it.
-///
-/// Before command format 5, every such write visits these keys. All foreign leases in one command
-/// may then hold only as many keys together as one command deletes at once.
 pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -145,14 +137,12 @@ pub(super) fn check_attaches<V: StateView>(
         *id != 0 && view.lease(*id).is_some_and(|lease| lease.owner != command.principal)
     };
     leases.retain(is_foreign);
-    if rules.format >= COMMAND_FORMAT_5 && !leases.is_empty() {
-        return check_may_write_leases(view, command, &leases, limits.keys_visited_max, rules);
+    if leases.is_empty() {
+        return Ok(());
     }
-    let mut left = limits.delete_keys_at_once_max;
-    for id in leases {
-        left -= check_may_write_keys(view, command, id, left, rules)?;
-    }
-    Ok(())
+    legacy::leases::check_attach(view, command, &leases, limits, rules).unwrap_or_else(|| {
+        check_may_write_leases(view, command, &leases, limits.keys_visited_max, rules)
+    })
 }
 
 /// Checks that the command's user may write every key of these leases, in at most `max` lookups.
@@ -185,33 +175,8 @@ fn collect_leases(txn: &TxnRequest, leases: &mut Vec<LeaseId>) {
     }
 }
 
-/// Checks that the command's user may write every key of a lease, and returns the number of keys
-/// checked. Refuses the command if the lease has `max` keys or more.
-fn check_may_write_keys<V: StateView>(
-    view: &V,
-    command: &LogCommand,
-    id: LeaseId,
-    max: u64,
-    rules: RequestRules,
-) -> Result<u64, OperationError> {
-    let Some(grants) = limited_grants(view, command, rules) else { return Ok(0) };
-    let keys = view.leased_keys(id, &[], usize::try_from(max).unwrap_or(usize::MAX));
-    let visited = keys.len() as u64;
-    if visited == max {
-        return Err(OperationError::TooManyKeysVisited { max });
-    }
-    for key in keys {
-        let delete = DeleteRangeRequest { range: KeyRange::single(key), prev_kv: false };
-        let delete = Operation::DeleteRange(delete);
-        if grants.check(Action::Operation(&delete)).is_err() {
-            return Err(may_not_delete(command, id));
-        }
-    }
-    Ok(visited)
-}
-
 /// Returns what the command's user may do, or none if it may do everything.
-fn limited_grants<V: StateView>(
+pub(super) fn limited_grants<V: StateView>(
     view: &V,
     command: &LogCommand,
     rules: RequestRules,
@@ -219,16 +184,11 @@ fn limited_grants<V: StateView>(
     if command.principal.is_builtin() {
         return None;
     }
-    let (tables, name) = (view.access(), &command.principal.0);
-    let grants = match rules.is_format_1() {
-        true => Grants::of_user(&tables, name),
-        // A user may have nothing but a certificate.
-        false => tables.users.get(name).map(|user| Grants::of_roles(&tables, &user.roles)),
-    };
+    let grants = (rules.fixed().lease_grants)(&view.access(), &command.principal.0);
     Some(grants.unwrap_or_default()).filter(|grants| !grants.is_everything())
 }
 
-fn may_not_delete(command: &LogCommand, id: LeaseId) -> OperationError {
+pub(super) fn may_not_delete(command: &LogCommand, id: LeaseId) -> OperationError {
     let reason = format!("lease {id} has a key that user {} may not delete", command.principal.0);
     OperationError::PermissionDenied { reason }
 }

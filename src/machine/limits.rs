@@ -4,12 +4,11 @@
 //! their states would diverge. Only tests use other values, to reach the limits sooner.
 
 use super::RequestRules;
-use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::limits::{
-    DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_FACTOR,
-    KEYS_VISITED_MAX, LEASES_MAX, LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX,
-    SESSION_ANSWERS_MAX, SESSIONS_MAX, SESSIONS_PER_USER_MAX, SIGNATURES_KEPT_FREELY,
-    SIGNATURES_MAX, SIGNATURES_PER_USER_MAX, STORE_ANSWER_BYTES_MAX, USER_ANSWER_BYTES_MAX,
+    DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_MAX, LEASES_MAX,
+    LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX, SESSION_ANSWERS_MAX, SESSIONS_MAX,
+    SESSIONS_PER_USER_MAX, SIGNATURES_KEPT_FREELY, SIGNATURES_MAX, SIGNATURES_PER_USER_MAX,
+    STORE_ANSWER_BYTES_MAX, USER_ANSWER_BYTES_MAX,
 };
 
 /// The replicated limits of one command. Only tests use other values than the default.
@@ -34,11 +33,7 @@ pub struct ApplyLimits {
 impl ApplyLimits {
     /// Returns how many keys one command may visit.
     pub(super) fn visits_max(&self, rules: RequestRules) -> u64 {
-        let factor = match rules.format {
-            COMMAND_FORMAT_FIRST => 1,
-            _ => KEYS_VISITED_FACTOR,
-        };
-        self.keys_visited_max.saturating_mul(factor)
+        self.keys_visited_max.saturating_mul(rules.fixed().visits_factor)
     }
 }
 

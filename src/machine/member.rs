@@ -10,7 +10,7 @@ pub(super) fn validate_member(
     client_addr: &str,
     rules: RequestRules,
 ) -> Result<(), OperationError> {
-    validate_name(&address.name, rules.node_name_bytes())?;
+    validate_name(&address.name, rules.fixed().node_name_bytes)?;
     validate_address("peer", &address.peer_addr)?;
     validate_address("client", client_addr)
 }

@@ -10,7 +10,7 @@
 //! that succeeds as a whole turns its draft into changes. [`range()`] and [`read_txn`] evaluate
 //! reads that do not go through the log in the same way. The leader calls [`prepare()`] before it
 //! proposes a write, so that apply scans no long range. `invariants` asserts what the changes of
-//! every command must satisfy.
+//! every command must satisfy. `legacy` has the rules of earlier command formats.
 
 mod access;
 mod apply;
@@ -33,6 +33,7 @@ mod invariants;
 mod key_rules;
 mod key_set;
 mod lease;
+mod legacy;
 mod limits;
 mod member;
 mod node_registry;
@@ -44,7 +45,6 @@ mod query;
 mod range;
 mod range_size;
 mod rules;
-mod scans;
 mod selection;
 mod session;
 mod signature;
@@ -63,6 +63,7 @@ pub(crate) use conflicts::{read_ranges, written_ranges};
 pub use event::events;
 pub use failure::OUTDATED;
 pub use folders::{FolderEntry, FolderRequest, FolderResponse, folder_within};
+pub use legacy::scans::scan_txn;
 pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, SignatureLimits};
 pub use node_registry::node_registry_after_membership;
 pub use prepare::{Effort, needs_preparing, prepare, refresh, staged_ranges};
@@ -70,7 +71,6 @@ pub use probe::short_steps;
 pub use range::{range, range_within, sorted_range_within};
 pub use range_size::{PairBytes, RangeSize, range_size_within};
 pub use rules::RequestRules;
-pub use scans::scan_txn;
 pub use session::due_ms;
 pub use txn::{evaluate_txn, read_txn};
 pub use validate::{validate, validate_range, validate_txn};

@@ -25,7 +25,7 @@ pub(super) fn refusal<V: StateView>(
         return None;
     }
     if command.principal.is_builtin() {
-        let is_closed = !rules.is_format_1()
+        let is_closed = rules.fixed().rechecks_anonymous
             && tables.is_etcd_auth_enabled()
             && command.principal == Principal::anyone();
         let reason = || "authentication was enabled".to_owned();

@@ -15,14 +15,13 @@ use super::conflicts::written_ranges;
 use super::failure::{OUTDATED, settle_command};
 use super::finder::Finder;
 use super::selection::is_range;
-use super::{ApplyLimits, Change, RequestRules, StateView, Visits, probe, scan_txn, staged_delete};
-use crate::types::command_format::{COMMAND_FORMAT_4, COMMAND_FORMAT_5};
+use super::{ApplyLimits, Change, RequestRules, StateView, Visits, legacy, probe, staged_delete};
 use crate::types::findings::Findings;
-use crate::types::limits::{ENVELOPE_BYTES_MAX, KEYS_VISITED_FACTOR, REQUEST_BYTES_CEILING};
+use crate::types::limits::{ENVELOPE_BYTES_MAX, REQUEST_BYTES_CEILING};
 use crate::types::{LogOperation, Operation, OperationError};
 
 /// Apply scans the ranges of a write itself if they have at most this many records.
-const SHORT_RECORDS_MAX: u64 = 4_096;
+pub(super) const SHORT_RECORDS_MAX: u64 = 4_096;
 /// The maximum number of records in a quick scan.
 const QUICK_RECORDS_MAX: u64 = 16_384;
 /// The spare keys of a quick scan. Few keys change while it runs.
@@ -49,12 +48,13 @@ pub enum Effort {
 
 /// Returns whether the leader must [`prepare`] an operation for a command of `format`.
 pub fn needs_preparing(operation: &Operation, format: u8) -> bool {
-    let since = match operation {
-        Operation::Txn(_) => COMMAND_FORMAT_4,
-        Operation::DeleteRange(_) | Operation::ContinueDelete { .. } => COMMAND_FORMAT_5,
-        _ => return false,
-    };
-    format >= since && operation.may_take_long()
+    let has_findings = RequestRules::of_format(format).fixed().has_findings
+        && matches!(
+            operation,
+            Operation::Txn(_) | Operation::DeleteRange(_) | Operation::ContinueDelete { .. }
+        );
+    (has_findings || legacy::scans::to_scan(operation, format).is_some())
+        && operation.may_take_long()
 }
 
 /// Returns what to propose for an operation. Returns none if it takes more effort, or if it must wait
@@ -75,24 +75,16 @@ pub fn prepare<V: StateView>(
     if is_refused || !needs_preparing(operation, format) {
         return unchanged();
     }
+    if let Some(request) = legacy::scans::to_scan(operation, format) {
+        return legacy::scans::prepare(view, request, limits, effort);
+    }
     let short = match effort {
         Effort::Contended => records(QUICK_RECORDS_MAX),
         // A run of deleted keys that this member can skip may be unknown to another member.
         _ => Visits::of_records(SHORT_RECORDS_MAX, u64::MAX),
     };
-    match (operation, effort) {
-        (Operation::Txn(request), Effort::Quick | Effort::Contended)
-            if format == COMMAND_FORMAT_4 =>
-        {
-            let keys_visited_max = SHORT_RECORDS_MAX / KEYS_VISITED_FACTOR;
-            let short = ApplyLimits { keys_visited_max, ..*limits };
-            if scan_txn(view, request, &short, rules)?.is_too_long { Ok(None) } else { unchanged() }
-        }
-        (Operation::Txn(request), Effort::Full) if format == COMMAND_FORMAT_4 => {
-            let scanned = scan_txn(view, request, limits, rules)?;
-            Ok(Some(LogOperation::ScannedTxn(Box::new((request.clone(), scanned)))))
-        }
-        (_, Effort::Quick | Effort::Contended) => {
+    match effort {
+        Effort::Quick | Effort::Contended => {
             if probe::is_short(view, operation, limits, short)? {
                 return unchanged();
             }
@@ -100,7 +92,7 @@ pub fn prepare<V: StateView>(
             let found = find(view, operation, finder, records(QUICK_RECORDS_MAX))?;
             Ok(found.filter(|it| !is_too_long(it)).map(|it| with_findings(operation, it)))
         }
-        (_, Effort::Full) => {
+        Effort::Full => {
             let finder = Finder::scanning(limits, limits.delete_keys_at_once_max);
             let mut found = find(view, operation, finder, full_scan(operation, limits))?;
             // Findings that apply cannot even use at once would be outdated at every attempt.

@@ -1,23 +1,16 @@
-//! The limits on a request that can be checked without the state.
+//! The limits on a request that can be checked without the state, and the other rules that depend
+//! on the command format.
 
-use crate::types::LeaseId;
+use super::legacy;
+use crate::access::Grants;
 use crate::types::access::{ROLES_MAX, is_name};
-use crate::types::command_format::{
-    COMMAND_FORMAT_5, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
-};
+use crate::types::command_format::COMMAND_FORMAT_VERSION;
 use crate::types::limits::{
-    KEY_BYTES_MAX, NODE_NAME_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX,
-    TXN_OPERATIONS_CEILING, TXN_OPERATIONS_MAX,
+    KEY_BYTES_MAX, KEYS_VISITED_FACTOR, NODE_NAME_BYTES_MAX, REQUEST_BYTES_CEILING,
+    REQUEST_BYTES_MAX, TXN_OPERATIONS_CEILING, TXN_OPERATIONS_MAX,
 };
+use crate::types::{AccessTables, LeaseId};
 
-/// Longest key in command format 1, in bytes.
-const FIRST_KEY_BYTES_MAX: usize = 1_024;
-/// Longest name of a user or role in command format 1, in bytes.
-const FIRST_NAME_BYTES_MAX: usize = 128;
-/// Maximum number of roles up to command format 4.
-const FORMAT_4_ROLES_MAX: usize = 1_000;
-/// Longest node name up to command format 4, in bytes.
-const FORMAT_4_NODE_NAME_BYTES_MAX: usize = 128;
 /// The lowest lease ID. The storage uses the IDs below it for other records.
 const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
 
@@ -43,45 +36,75 @@ impl RequestRules {
     /// Returns the limits that apply checks in a command of `format`. They must be the same on
     /// every member.
     pub const fn of_format(format: u8) -> Self {
-        match format {
-            COMMAND_FORMAT_FIRST => Self { format, ..Self::DEFAULT },
-            _ => Self {
-                format,
-                request_bytes: REQUEST_BYTES_CEILING,
-                txn_operations: TXN_OPERATIONS_CEILING,
-            },
-        }
+        let FormatRules { request_bytes, txn_operations, .. } = *legacy::rules::of_format(format);
+        Self { format, request_bytes, txn_operations }
     }
 
-    /// Returns whether these are the limits of command format 1, which release 0.1 wrote.
-    pub(super) fn is_format_1(self) -> bool {
-        self.format == COMMAND_FORMAT_FIRST
+    /// Returns the rules that no setting changes.
+    pub(super) fn fixed(self) -> &'static FormatRules {
+        legacy::rules::of_format(self.format)
     }
 
     pub(super) fn key_bytes(self) -> usize {
-        if self.is_format_1() { FIRST_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
+        self.fixed().key_bytes
     }
 
     pub(crate) fn roles(self) -> usize {
-        if self.format < COMMAND_FORMAT_5 { FORMAT_4_ROLES_MAX } else { ROLES_MAX }
-    }
-
-    pub(super) fn node_name_bytes(self) -> usize {
-        if self.format < COMMAND_FORMAT_5 {
-            FORMAT_4_NODE_NAME_BYTES_MAX
-        } else {
-            NODE_NAME_BYTES_MAX
-        }
-    }
-
-    pub(super) fn is_name(self, name: &str) -> bool {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        is_name(name)
-            && (!self.is_format_1()
-                || name.len() <= FIRST_NAME_BYTES_MAX && name.bytes().all(is_plain))
+        self.fixed().roles
     }
 
     pub(super) fn is_lease_id(self, id: LeaseId) -> bool {
-        id > 0 || !self.is_format_1() && (LEASE_ID_MIN..0).contains(&id)
+        id != 0 && id >= self.fixed().lease_id_min
     }
+}
+
+/// The limits and checks that a command format fixes. They must be the same on every member.
+pub(super) struct FormatRules {
+    pub(super) request_bytes: usize,
+    pub(super) txn_operations: usize,
+    pub(super) key_bytes: usize,
+    pub(super) roles: usize,
+    pub(super) node_name_bytes: usize,
+    pub(super) lease_id_min: LeaseId,
+    /// How many times `keys_visited_max` a command may visit.
+    pub(super) visits_factor: u64,
+    /// Checks the name of a user or role.
+    pub(super) is_name: fn(&str) -> bool,
+    /// Words the refusal of a name, given what it names.
+    pub(super) invalid_name: fn(&str) -> String,
+    /// Looks up a user's permissions for the keys of a lease.
+    pub(super) lease_grants: fn(&AccessTables, &str) -> Option<Grants>,
+    /// Whether a deleted key counts as a visit at the current revision.
+    pub(super) counts_deleted_keys: bool,
+    /// Whether a refusal is stored with its explanation.
+    pub(super) stores_wording: bool,
+    /// Whether `auth enable` refuses the anonymous commands that were in flight.
+    pub(super) rechecks_anonymous: bool,
+    /// Whether the leader prepares findings, so that a command can be outdated.
+    pub(super) has_findings: bool,
+}
+
+impl FormatRules {
+    /// The rules of the newest format.
+    pub(super) const CURRENT: Self = Self {
+        request_bytes: REQUEST_BYTES_CEILING,
+        txn_operations: TXN_OPERATIONS_CEILING,
+        key_bytes: KEY_BYTES_MAX,
+        roles: ROLES_MAX,
+        node_name_bytes: NODE_NAME_BYTES_MAX,
+        lease_id_min: LEASE_ID_MIN,
+        visits_factor: KEYS_VISITED_FACTOR,
+        is_name,
+        invalid_name: |what| {
+            format!("{what} name: use 1 to 256 bytes, no control characters and no leading @")
+        },
+        // A user may have nothing but a certificate.
+        lease_grants: |tables, name| {
+            tables.users.get(name).map(|user| Grants::of_roles(tables, &user.roles))
+        },
+        counts_deleted_keys: false,
+        stores_wording: false,
+        rechecks_anonymous: true,
+        has_findings: true,
+    };
 }

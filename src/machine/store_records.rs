@@ -1,14 +1,10 @@
 //! The records that describe the store as a whole: its ID, import progress and `auth enable`.
-//!
-//! Command format 2 keeps the last two in [reserved roles](roles). A new leader may still write that
-//! format just after its predecessor wrote format 4, so a record that exists is used by every format.
 
 use std::sync::Arc;
 
-use super::{Change, RequestRules, StateView, access};
-use crate::types::command_format::COMMAND_FORMAT_4;
+use super::{Change, RequestRules, StateView, legacy};
 use crate::types::import::Mark;
-use crate::types::legacy::{operations, roles};
+use crate::types::legacy::roles;
 use crate::types::space::SpaceReport;
 use crate::types::{
     AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, NodeId,
@@ -51,11 +47,8 @@ pub(super) fn report_space(
 
 /// Returns the change that stores the progress of an import.
 pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: RequestRules) -> Change {
-    if rules.format < COMMAND_FORMAT_4 && tables.import.is_none() {
-        let edits = roles::store_import_mark(tables, &mark);
-        return Change::SetAccess { revision: tables.revision + 1, edits };
-    }
-    set(tables, AccessEdit::SetImport(mark))
+    legacy::reserved::set_import(tables, &mark, rules)
+        .unwrap_or_else(|| set(tables, AccessEdit::SetImport(mark)))
 }
 
 /// Applies `auth enable` or `auth disable`.
@@ -64,8 +57,8 @@ pub(super) fn set_auth_enabled(
     is_enabled: bool,
     rules: RequestRules,
 ) -> Result<(OperationResponse, Vec<Change>), OperationError> {
-    if rules.format < COMMAND_FORMAT_4 && tables.auth_enabled.is_none() {
-        return access::apply(tables, &operations::set_auth(is_enabled), rules);
+    if let Some(executed) = legacy::reserved::set_auth_enabled(tables, is_enabled, rules) {
+        return executed;
     }
     let differs = tables.is_etcd_auth_enabled() != is_enabled;
     let change = differs.then(|| set(tables, AccessEdit::SetAuthEnabled(is_enabled)));

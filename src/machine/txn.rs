@@ -10,12 +10,12 @@ use crate::types::{
 };
 
 use super::budget::{Budget, ResponseBudget};
+use super::delete_range::delete_range;
 use super::draft::Draft;
 use super::failure::{Outcome, settle};
 use super::put::put;
-use super::scans::Scans;
 use super::validate::validate_txn;
-use super::{StateView, Visits};
+use super::{StateView, Visits, compare, range};
 use crate::types::limits::TXN_ANSWER_BYTES_MAX;
 
 /// Evaluates a read-only transaction against the view.
@@ -49,7 +49,7 @@ pub fn evaluate_txn<V: StateView>(
     visits: Visits<'_>,
 ) -> Result<Option<Result<TxnResponse, OperationError>>, V::Error> {
     let mut budget = Budget { response: ResponseBudget::untruncated(bytes_max), visits };
-    settle(txn(&mut Draft::new(view), request, &mut budget, &mut Scans::Plain))
+    settle(txn(&mut Draft::new(view), request, &mut budget, &mut Scanning))
 }
 
 /// A way to evaluate the parts of a transaction that may cover many keys.
@@ -77,6 +77,38 @@ pub(super) trait Ranges {
         request: &DeleteRangeRequest,
         budget: &mut Budget<'_>,
     ) -> Outcome<DeleteRangeResponse, V::Error>;
+}
+
+/// Evaluates each range by scanning it.
+pub(super) struct Scanning;
+
+impl Ranges for Scanning {
+    fn holds<V: StateView>(
+        &mut self,
+        view: &V,
+        compare: &Compare,
+        visits: &Visits<'_>,
+    ) -> Outcome<bool, V::Error> {
+        Ok(compare::check(view, compare, &compare.range, visits)?.holds(compare))
+    }
+
+    fn range<V: StateView>(
+        &mut self,
+        draft: &Draft<'_, V>,
+        request: &RangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<RangeResponse, V::Error> {
+        range::evaluate(draft, request, budget)
+    }
+
+    fn delete<V: StateView>(
+        &mut self,
+        draft: &mut Draft<'_, V>,
+        request: &DeleteRangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<DeleteRangeResponse, V::Error> {
+        delete_range(draft, request, budget)
+    }
 }
 
 /// Runs a valid transaction in a draft that has no write yet.

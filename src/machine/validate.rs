@@ -5,8 +5,6 @@
 //! [`apply`](super::apply()) checks again, because the entries in the log were accepted by an
 //! earlier leader, which may have run another release.
 
-use crate::types::command_format::COMMAND_FORMAT_2;
-use crate::types::legacy::operations::is_envelope;
 use crate::types::limits::{TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX};
 use crate::types::{
     AccessError, Compare, CompareTarget, DeleteRangeRequest, KeyRange, LogOperation, Operation,
@@ -16,6 +14,7 @@ use crate::types::{
 use super::duplicate::refuse_duplicate_keys;
 use super::key_rules::{validate_key, validate_key_range};
 use super::lease::validate_grant;
+use super::legacy;
 use super::member::validate_member;
 use super::node_registry::validate_cluster;
 use super::{RequestRules, access, import};
@@ -46,7 +45,7 @@ impl RequestRules {
             }
             LogOperation::Import(step) => {
                 // Only an administrator sends one, so the node's own limit does not apply.
-                validate_size(step.encoded_bytes(), Self::of_format(COMMAND_FORMAT_2))?;
+                validate_size(step.encoded_bytes(), Self::of_format(operation.format()))?;
                 import::validate(step, self)
             }
             LogOperation::Etcd(change) => super::etcd_records::validate(change),
@@ -62,11 +61,8 @@ impl RequestRules {
     /// Checks the operation of a command.
     pub fn validate(self, operation: &Operation) -> Result<(), OperationError> {
         match operation {
-            // Valid envelopes have already been decoded, so this one is malformed.
-            Operation::Put(request) if self.format == COMMAND_FORMAT_2 && is_envelope(request) => {
-                Err(import::invalid("it cannot be decoded"))
-            }
             Operation::Put(request) => {
+                legacy::reserved::refuse_envelope(request, self)?;
                 validate_put(request, self)?;
                 validate_size(put_bytes(request), self)
             }

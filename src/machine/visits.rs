@@ -72,7 +72,7 @@ impl<'a> Visits<'a> {
 
     /// Up to `max` keys, counted by the rules of the command's format.
     pub(super) fn of_command(max: u64, rules: RequestRules) -> Self {
-        Self { counts_deleted: rules.is_format_1(), ..Self::up_to(max) }
+        Self { counts_deleted: rules.fixed().counts_deleted_keys, ..Self::up_to(max) }
     }
 
     /// Up to `max` records of any kind, as this member stores them. Apply must not use it.

@@ -6,14 +6,13 @@
 
 use std::borrow::Cow;
 
-use super::StoredResponse;
-use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use super::{RequestRules, StoredResponse};
 use crate::types::{AccessError, OperationError, OperationResponse};
 
 /// Returns the form in which the response to a command of `format` is stored.
 pub(super) fn to_store(format: u8, response: &StoredResponse) -> Cow<'_, StoredResponse> {
     let mut stored = Cow::Borrowed(response);
-    if format > COMMAND_FORMAT_FIRST
+    if !RequestRules::of_format(format).fixed().stores_wording
         && response.is_err()
         && let Some((wording, _)) = wording_of(stored.to_mut())
     {

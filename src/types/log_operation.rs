@@ -104,6 +104,15 @@ impl LogOperation {
         }
     }
 
+    /// Returns the client's operation, if the leader has added the results of scans to it.
+    pub fn unprepared(&self) -> Option<Operation> {
+        match self {
+            Self::Prepared(parts) => Some(parts.0.clone()),
+            Self::ScannedTxn(parts) => Some(Operation::Txn(parts.0.clone())),
+            _ => None,
+        }
+    }
+
     /// Returns whether it can permanently grow the state.
     pub fn adds_data(&self) -> bool {
         match self {

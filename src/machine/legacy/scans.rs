@@ -17,18 +17,22 @@ use std::vec;
 
 use bytes::Bytes;
 
-use super::budget::Budget;
-use super::compare::{self, Checked};
-use super::delete_range::delete_range;
-use super::draft::Draft;
-use super::failure::{Failure, Outcome, settle_command};
-use super::selection::{is_range, visit};
-use super::txn::{Ranges, txn};
-use super::{ApplyLimits, RequestRules, StateView, Visits, range};
+use crate::machine::apply::Executed;
+use crate::machine::budget::Budget;
+use crate::machine::compare::{self, Checked};
+use crate::machine::delete_range::delete_range;
+use crate::machine::draft::Draft;
+use crate::machine::failure::{Failure, Outcome, settle_command};
+use crate::machine::prepare::{Effort, SHORT_RECORDS_MAX};
+use crate::machine::selection::{is_range, visit};
+use crate::machine::txn::{Ranges, txn};
+use crate::machine::{ApplyLimits, RequestRules, StateView, Visits, range};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::limits::KEYS_VISITED_FACTOR;
 use crate::types::scanned::{ScanResult, Scanned};
 use crate::types::{
-    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyRange, OperationError, RangeRequest,
-    RangeResponse, TxnRequest, VersionMeta,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, KeyRange, LogOperation, Operation,
+    OperationError, OperationResponse, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
 };
 
 /// The maximum number of changes since the scan that apply examines. Must be the same on every
@@ -60,8 +64,49 @@ pub fn scan_txn<V: StateView>(
     Ok(Scanned { revision: view.revision(), is_too_long, results })
 }
 
+/// Returns the transaction, if the leader scans this operation in a format without findings.
+pub(in crate::machine) fn to_scan(operation: &Operation, format: u8) -> Option<&TxnRequest> {
+    match operation {
+        Operation::Txn(request) if format == COMMAND_FORMAT_4 => Some(request),
+        _ => None,
+    }
+}
+
+/// Returns what to propose for a transaction, or none if that takes more effort.
+pub(in crate::machine) fn prepare<V: StateView>(
+    view: &V,
+    request: &TxnRequest,
+    limits: &ApplyLimits,
+    effort: Effort,
+) -> Result<Option<LogOperation>, V::Error> {
+    let rules = RequestRules::of_format(COMMAND_FORMAT_4);
+    if effort == Effort::Full {
+        let scanned = scan_txn(view, request, limits, rules)?;
+        return Ok(Some(LogOperation::ScannedTxn(Box::new((request.clone(), scanned)))));
+    }
+    let short =
+        ApplyLimits { keys_visited_max: SHORT_RECORDS_MAX / KEYS_VISITED_FACTOR, ..*limits };
+    let is_short = !scan_txn(view, request, &short, rules)?.is_too_long;
+    Ok(is_short.then(|| Operation::Txn(request.clone()).into()))
+}
+
+/// Executes a transaction that carries the results of its scans.
+pub(in crate::machine) fn execute<V: StateView>(
+    view: &V,
+    logged: &LogOperation,
+    limits: &ApplyLimits,
+    rules: RequestRules,
+) -> Result<Option<Executed>, V::Error> {
+    let LogOperation::ScannedTxn(parts) = logged else { return Ok(None) };
+    let (request, scanned) = &**parts;
+    let (mut draft, mut budget) = (Draft::new(view), Budget::of_command(limits, rules));
+    let response = Scans::of(view, scanned, limits.visits_max(rules))
+        .and_then(|mut scans| txn(&mut draft, request, &mut budget, &mut scans));
+    Ok(Some(settle_command(response)?.map(|it| (OperationResponse::Txn(it), draft.into_changes()))))
+}
+
 /// How a transaction evaluates its compares and counts.
-pub(super) enum Scans {
+enum Scans {
     /// By scanning.
     Plain,
     /// By scanning, and recording the results.
@@ -71,19 +116,14 @@ pub(super) enum Scans {
 }
 
 /// A key that was put or deleted after the scan.
-pub(super) struct Changed {
+struct Changed {
     existed: bool,
     now: Option<VersionMeta>,
 }
 
 impl Scans {
-    /// Returns how to apply a transaction that the leader may have scanned.
-    pub(super) fn of<V: StateView>(
-        view: &V,
-        scanned: Option<&Scanned>,
-        visits_max: u64,
-    ) -> Outcome<Self, V::Error> {
-        let Some(scanned) = scanned else { return Ok(Self::Plain) };
+    /// Returns how to apply a transaction that the leader has scanned.
+    fn of<V: StateView>(view: &V, scanned: &Scanned, visits_max: u64) -> Outcome<Self, V::Error> {
         if scanned.is_too_long {
             return Err(OperationError::TooManyKeysVisited { max: visits_max }.into());
         }
