@@ -148,8 +148,9 @@ async fn a_revision_above_the_limit_cancels_the_watch_and_none_of_it_is_sent() {
     let (client, node) = (cluster.client(), &cluster.nodes[0]);
     fill(&client, 35, 1_000_000).await;
     let mut responses = watch(node, 0, false);
-    client.delete_range(KeyRange::prefix("k/")).await.expect("deleted");
+    let deleted = client.delete_range(KeyRange::prefix("k/")).await.expect("deleted");
     let response = responses.next().expect("a response");
+    assert_eq!(response["header"]["revision"], (deleted.revision - 1).to_string());
     assert!(response["canceled"] == true && response["events"].is_null());
     assert!(response["cancel_reason"].to_string().contains("raise range_bytes_max"), "{response}");
     assert_eq!(metric(node, "chainfire_watches_too_large_total"), 1.0);

@@ -13,8 +13,8 @@
 //!   response.
 //! - The events of one revision are in one response. If the client allows fragments, nothing else
 //!   is sent between the fragments of a response.
-//! - A client can resume after the revision in the header of any events or progress notification.
-//!   It then misses no event, and receives none from before its watch.
+//! - A client can resume after the revision in the header of any events, progress notification
+//!   or cancellation with a reason. It then misses no event, and receives none from before its watch.
 //! - A stream stays open after the client closes its sending side.
 //! - Events are read from the store only as fast as the client reads them.
 

@@ -38,8 +38,7 @@ impl Outbox {
     /// Adds a response. Waits for the connection if that fills the batch.
     pub(super) async fn push(&mut self, response: impl Into<Response>) -> Result<(), StreamClosed> {
         let response: Response = response.into();
-        let bytes: usize = response.events.iter().map(|events| events.len()).sum();
-        self.bytes += bytes + response.head.cancel_reason.len() + OVERHEAD_BYTES;
+        self.bytes += response.events.len() + response.head.cancel_reason.len() + OVERHEAD_BYTES;
         self.batch.push(Ok(response));
         if self.bytes < BATCH_BYTES { Ok(()) } else { self.flush().await }
     }

@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;
 
-use super::encoded::{EncodedEvents, Response};
+use super::encoded::EncodedEvents;
 use super::outbox::{Outbox, StreamClosed};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
@@ -19,15 +19,24 @@ use crate::etcd::failure::Failure;
 use crate::etcd::message::Requests;
 use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::etcd::wire::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
+};
 use crate::service::{Deliveries, Delivery, EndsOn, Watcher};
 use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchUpdate};
 
 /// The approximate number of bytes that are read for one response.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 
+/// The size that a fragment stays below, however large a request may be. Most gRPC libraries refuse
+/// a message above 4 MiB.
+const FRAGMENT_BYTES_MAX: usize = 2 * 1_024 * 1_024;
+
 /// The longest idle time before checking whether a progress notification is due.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+
+/// How long a new watch waits for an election before it starts at this node's own revision.
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
 
 /// How many requests are read at a time, if they have arrived.
 const REQUESTS_AT_ONCE_MAX: usize = 256;
@@ -45,6 +54,7 @@ pub(super) struct WatchStream {
     /// The idle time after which a watch gets a progress notification, if it requested them.
     progress_every: Duration,
     outbox: Outbox,
+    fragment_bytes: usize,
     watches: HashMap<i64, WatchState>,
     /// The ID for the next watch whose client specifies none.
     next_id: i64,
@@ -62,6 +72,8 @@ struct WatchState {
     from: u64,
     /// The store's revision when it was created. Earlier events come from the history.
     created_at: u64,
+    /// The revision of the last event that it received, or 0.
+    delivered: u64,
     /// Whether its ID was assigned here rather than chosen by the client.
     is_id_assigned: bool,
     allows_fragments: bool,
@@ -90,10 +102,12 @@ impl WatchStream {
         let watcher = context.caller().map(|caller| api.service.watcher(caller).ending_on(ends_on));
         let watcher = watcher.map(|watcher| watcher.with_whole_revisions(api.buffered_bytes_max()));
         let watcher = watcher.map(|it| Arc::new(it.skipping_compactions(api.kept_revisions)));
+        let fragment_bytes = api.message_bytes_max(&context).min(FRAGMENT_BYTES_MAX);
         Self {
             timeout: api.timeout,
             context,
             progress_every: Duration::from_millis(api.config.progress_interval_ms),
+            fragment_bytes,
             api,
             watcher,
             outbox,
@@ -232,6 +246,7 @@ impl WatchStream {
         let state = WatchState {
             from: request.start_revision,
             created_at: 0,
+            delivered: 0,
             is_id_assigned,
             allows_fragments: create.fragment,
             wants_progress: create.progress_notify,
@@ -239,8 +254,20 @@ impl WatchStream {
         };
         let deadline = Instant::now() + self.timeout;
         let is_confirmed = Arc::clone(&self.is_confirmed);
+        let service = Arc::clone(&self.api.service);
+        let waits_for_leader = !self.context.resumes_watches && !self.context.needs_leader;
         Ok(Some(Box::pin(async move {
-            let created = watcher.create_together(vec![request], &is_confirmed, deadline).await;
+            let create =
+                |until| watcher.create_together(vec![request.clone()], &is_confirmed, until);
+            if waits_for_leader {
+                let created = create(deadline.min(Instant::now() + ELECTION_WAIT)).await;
+                if created.is_ok() {
+                    return Completed::Created(state, id, created);
+                }
+                // As in etcd, the watch may then start too early, which loses no event.
+                is_confirmed.store(!service.has_leader(), Ordering::Relaxed);
+            }
+            let created = create(deadline).await;
             Completed::Created(state, id, created)
         })))
     }
@@ -337,9 +364,10 @@ impl WatchStream {
         while let Some(Delivery { update, also_to }) = updates.next() {
             match update {
                 WatchUpdate::Events { id, events, .. } => {
+                    let events = EncodedEvents::new(events, 1 + also_to.len());
                     let ids = std::iter::once(id).chain(also_to);
                     let reached = progress_revision.filter(|_| updates.len() == 0);
-                    self.send_events(ids, EncodedEvents::new(events), reached).await?;
+                    self.send_events(ids, &events, reached).await?;
                 }
                 WatchUpdate::Ended { id, reason } => {
                     self.on_ended(id.cast_signed(), reason).await?;
@@ -358,30 +386,31 @@ impl WatchStream {
     async fn send_events(
         &mut self,
         ids: impl Iterator<Item = u64>,
-        EncodedEvents { last, fragments }: EncodedEvents,
+        events: &EncodedEvents,
         reached: Option<u64>,
     ) -> Result<(), StreamClosed> {
-        let (now, header) = (Instant::now(), self.api.header(last));
+        let (now, header) = (Instant::now(), self.api.header(0));
         for watch_id in ids.map(u64::cast_signed) {
             // The watch may have been cancelled meanwhile.
             let Some(state) = self.watches.get_mut(&watch_id) else { continue };
             state.last_sent = now;
-            let is_history = last < state.created_at;
-            let header = reached.filter(|_| is_history).map_or(header, |it| self.api.header(it));
-            let mut parts = fragments.chunks(if state.allows_fragments { 1 } else { usize::MAX });
-            while let Some(events) = parts.next() {
-                let fragment = parts.len() > 0;
-                let head = WatchResponse { header, watch_id, fragment, ..Default::default() };
-                self.outbox.push(Response { head, events: events.to_vec() }).await?;
+            let bytes_max = state.allows_fragments.then_some(self.fragment_bytes);
+            for batch in events.batches(state.created_at) {
+                state.delivered = batch.last;
+                let ends_history = batch.is_final && batch.last < state.created_at;
+                let revision = to_i64(reached.filter(|_| ends_history).unwrap_or(batch.last));
+                let header = header.map(|header| ResponseHeader { revision, ..header });
+                let head = WatchResponse { header, watch_id, ..Default::default() };
+                for response in events.fragments(batch, head, bytes_max) {
+                    self.outbox.push(response).await?;
+                }
             }
         }
         Ok(())
     }
 
     async fn on_ended(&mut self, id: i64, reason: WatchEnd) -> Result<(), StreamClosed> {
-        if self.watches.remove(&id).is_none() {
-            return Ok(());
-        }
+        let Some(state) = self.watches.remove(&id) else { return Ok(()) };
         self.on_refused(&reason).await?;
         let mut response = WatchResponse { watch_id: id, canceled: true, ..Default::default() };
         match reason {
@@ -391,7 +420,9 @@ impl WatchStream {
                 response.compact_revision = to_i64(compact_revision);
             }
             other => {
-                response.header = self.api.header_now();
+                // The store's revision could be ahead of events that the watch did not receive.
+                let reached = state.delivered.max(state.from - 1);
+                response.header = self.api.header(reached.min(self.api.service.revision()));
                 response.cancel_reason = reason_of(other);
             }
         }
