@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -15,8 +16,8 @@ use tokio::time::timeout;
 
 use super::Api;
 use super::coalescing::CoalescingStream;
-use super::http2::Http2Filter;
 use super::http2::parts::{InParts, PART_BYTES};
+use super::http2::{Http2Filter, Liveness};
 use super::identity::Peer;
 use super::routes::Routes;
 use crate::net::listener::{
@@ -33,8 +34,13 @@ const STREAM_WINDOW_BYTES: u32 = 2 * 1_024 * 1_024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
 /// The maximum size of a request's headers.
 const HEADERS_BYTES_MAX: u32 = 16 * 1_024;
-/// The default idle time before a keepalive ping, and the timeout for its acknowledgement.
+/// The default idle time before a keepalive ping, and how much longer the client may stay silent.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(20));
+/// Turns off hyper's own timeout for a ping, because [`Liveness`] decides instead.
+const NEVER: Duration = Duration::from_hours(365 * 24);
+/// The most that the kernel holds before it can send it. With its default of megabytes, a client
+/// that reads slowly would seem to read nothing for a long time.
+const UNSENT_BYTES_MAX: u32 = 128 * 1_024;
 /// How long a WebSocket may take to send its last message when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long an unauthenticated connection may drain after its graceful shutdown has begun.
@@ -85,9 +91,14 @@ struct EtcdProtocol {
 }
 
 impl EtcdProtocol {
+    /// Returns the idle time before a ping and the timeout after it, unless pings are off.
+    fn keepalive(&self) -> Option<(Duration, Duration)> {
+        let (idle, timeout) = self.api.mode.keepalive.unwrap_or(KEEPALIVE);
+        (!idle.min(timeout).is_zero()).then_some((idle, timeout))
+    }
+
     fn builder(&self) -> auto::Builder<TokioExecutor> {
         let streams_max = self.api.config.streams_max;
-        let (idle, unacknowledged) = self.api.mode.keepalive.unwrap_or(KEEPALIVE);
         let mut builder = auto::Builder::new(TokioExecutor::new());
         // This timeout would also close a pooled connection between two requests.
         builder.http1().header_read_timeout(None);
@@ -101,12 +112,18 @@ impl EtcdProtocol {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_send_buf_size(PART_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
-            .keep_alive_interval((!idle.min(unacknowledged).is_zero()).then_some(idle))
-            .keep_alive_timeout(unacknowledged);
+            .keep_alive_interval(self.keepalive().map(|(idle, _)| idle))
+            .keep_alive_timeout(NEVER);
         builder
     }
 
-    async fn serve_http(&self, stream: Stream, peer: &Arc<Peer>, stop: &mut StopSignal) {
+    async fn serve_http(
+        &self,
+        stream: Stream,
+        liveness: Arc<Liveness>,
+        peer: &Arc<Peer>,
+        stop: &mut StopSignal,
+    ) {
         let (routes, client, remote) = (Arc::clone(&self.routes), Arc::clone(peer), peer.remote);
         let service = service_fn(move |request: Request<Incoming>| {
             let (routes, peer) = (Arc::clone(&routes), Arc::clone(&client));
@@ -120,6 +137,7 @@ impl EtcdProtocol {
             false => "; if the client uses https://, the cause is that this listener has no TLS",
             true => "",
         };
+        stream.limit_unsent(UNSENT_BYTES_MAX);
         let (count, client) = (self.metrics.etcd_traffic(), Arc::clone(peer));
         let stream = stream.counted(Box::new(move |received_bytes, sent_bytes| {
             count(received_bytes, sent_bytes);
@@ -130,7 +148,8 @@ impl EtcdProtocol {
         let api = Arc::clone(&self.api);
         let on_error =
             move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
-        let stream = TokioIo::new(CoalescingStream::new(Http2Filter::new(stream, on_error)));
+        let stream = Http2Filter::new(stream, liveness, on_error);
+        let stream = TokioIo::new(CoalescingStream::new(stream));
         let builder = self.builder();
         let mut requests = pin!(builder.serve_connection_with_upgrades(stream, service));
         let ended = tokio::select! {
@@ -178,12 +197,17 @@ impl Protocol for EtcdProtocol {
         let Connection { stream, remote, slot, mut stop, .. } = connection;
         let peer = Arc::new(Peer::new(remote, slot, &stream, self.tls.as_ref()));
         self.api.admit_trusted(&peer);
+        let liveness = Arc::<Liveness>::default();
+        let lost = self.keepalive().map(|(idle, timeout)| liveness.lost(idle, timeout));
         let served = Box::pin(async {
-            self.serve_http(stream, &peer, &mut stop).await;
+            self.serve_http(stream, Arc::clone(&liveness), &peer, &mut stop).await;
             self.serve_websocket(&peer, &mut stop).await;
         });
         tokio::select! {
             () = served => {}
+            Some(()) = OptionFuture::from(lost) => {
+                tracing::debug!(%remote, "disconnected an etcd client that was silent after a ping");
+            }
             () = peer.progress.stalled(|| self.api.buffered_responses.available_permits() == 0) => {
                 tracing::warn!(%remote, "disconnected an etcd client that stopped reading a large response");
             }

@@ -18,6 +18,9 @@ pub(crate) fn set_unreachable_max(_: &TcpStream, _max: Duration) -> io::Result<(
     Ok(())
 }
 
+#[cfg(feature = "etcd")]
+pub(crate) fn limit_unsent(_: &TcpStream, _bytes: u32) {}
+
 pub(crate) fn set_backlog(_: &TcpListener, _connections: i32) -> io::Result<()> {
     Ok(())
 }

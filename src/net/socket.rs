@@ -47,6 +47,16 @@ fn set_keepalive(stream: &TcpStream, probes: u32) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
+/// Limits the bytes that wait to be sent. Bytes in flight do not count, so a long link stays full.
+/// It has no effect on a Unix socket, or on systems other than Linux.
+#[cfg(feature = "etcd")]
+pub(crate) fn limit_unsent(stream: &TcpStream, bytes: u32) {
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (stream, bytes);
+}
+
 /// Sets a listener's backlog.
 #[cfg(feature = "server")]
 pub(crate) fn set_backlog(listener: &TcpListener, connections: i32) -> io::Result<()> {

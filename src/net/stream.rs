@@ -56,6 +56,16 @@ impl Stream {
         Self::Counted(Box::new(Counted { stream: self, traffic }))
     }
 
+    /// Makes writes wait while the kernel holds this many bytes that it cannot send yet.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn limit_unsent(&self, bytes: u32) {
+        match self {
+            Self::Plain(socket) => super::socket::limit_unsent(socket, bytes),
+            Self::Tls(stream) => super::socket::limit_unsent(stream.get_ref().0, bytes),
+            Self::Counted(counted) => counted.stream.limit_unsent(bytes),
+        }
+    }
+
     /// Returns the other end's verified certificate, in DER. Returns `None` on a plaintext socket,
     /// or if no certificate was requested.
     pub fn peer_certificate(&self) -> Option<&[u8]> {

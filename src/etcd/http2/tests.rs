@@ -1,9 +1,14 @@
 use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::time::sleep;
 
 use super::frames::{Incoming, Outgoing, PREFACE};
+use super::{Http2Filter, Liveness};
 
 fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
@@ -57,6 +62,46 @@ fn resets_and_goaways_with_an_error_are_reported() {
             outgoing.scan(piece, |code| codes.borrow_mut().push(code));
         }
         assert_eq!(codes.take(), [1, 9]);
+    }
+}
+
+/// Returns whether a client that takes a step each second is alive after a minute. The server writes
+/// `write_bytes` ten times a second, to a socket with space for 1,000.
+async fn stays_alive(
+    greeting: &[u8],
+    write_bytes: usize,
+    step: impl AsyncFn(&mut DuplexStream),
+) -> bool {
+    const SECOND: Duration = Duration::from_secs(1);
+    let ((mut client, server), liveness) = (duplex(1_000), Arc::<Liveness>::default());
+    let server = Http2Filter::new(server, Arc::clone(&liveness), |_| {});
+    let ((mut reader, mut writer), mut received) = (tokio::io::split(server), Vec::new());
+    client.write_all(greeting).await.unwrap();
+    let write = async {
+        while writer.write_all(&vec![0; write_bytes]).await.is_ok() {
+            sleep(SECOND / 10).await;
+        }
+    };
+    let steps = async {
+        for _ in 0..60 {
+            sleep(SECOND).await;
+            step(&mut client).await;
+        }
+    };
+    tokio::select! {
+        () = steps => true,
+        () = liveness.lost(2 * SECOND, 2 * SECOND) => false,
+        _ = async { tokio::join!(write, reader.read_to_end(&mut received)) } => unreachable!(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_alive_while_it_sends_or_reads() {
+    assert!(stays_alive(PREFACE, 0, async |it| it.write_u8(0).await.unwrap()).await);
+    assert!(stays_alive(PREFACE, 500, async |it| it.read_u8().await.map(drop).unwrap()).await);
+    assert!(stays_alive(b"POST /", 0, async |_| {}).await);
+    for write_bytes in [0, 1, 500] {
+        assert!(!stays_alive(PREFACE, write_bytes, async |_| {}).await, "{write_bytes}");
     }
 }
 
