@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, HeaderValue};
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::{Body as _, Frame, Incoming};
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
@@ -25,18 +25,19 @@ use super::context::Context;
 use super::failure::Failure;
 use super::identity::Peer;
 use super::json::{Types, joined};
-use super::message::{Framed, Requests, holding};
-use super::methods::Handler;
+use super::message::{Framed, Requests, Responses, check_length, holding, too_long};
+use super::methods::{Handler, Method};
+use super::opening::{SILENCE_MAX, opened};
 use super::request_body::{LimitedBody, SMALL_MESSAGE_BYTES};
 use super::signed;
 use crate::auth::CheckedHead;
 use crate::runtime::with_deadline;
 
 /// The maximum number of bytes that are read and discarded from a refused request.
-const DISCARD_BYTES_MAX: usize = 4 * 1_024 * 1_024;
+pub(super) const DISCARD_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 
-/// For how long the body of a refused request is discarded.
-const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
+/// For how long the rest of a refused request is discarded.
+pub(super) const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -47,8 +48,7 @@ struct ErrorJson<'a> {
     message: &'a str,
 }
 
-/// An error inside a stream, whose HTTP status has already been sent. It has the fields of every
-/// release of etcd.
+/// The error of a stream. It has the fields of every release of etcd.
 #[derive(Serialize)]
 struct StreamErrorJson<'a> {
     grpc_code: i32,
@@ -62,7 +62,7 @@ struct StreamErrorJson<'a> {
 pub(super) async fn serve(
     api: Arc<Api>,
     mut context: Context,
-    handler: Handler,
+    method: &Method,
     types: &Types,
     body: Incoming,
     signature: Option<(CheckedHead, &Peer)>,
@@ -80,12 +80,17 @@ pub(super) async fn serve(
         Ok(body)
     });
     // The body counts against the budget until the call has responded and read its last message.
-    let counted = Arc::new(body.into_permit());
+    let (unread, counted) = body.into_parts();
+    let counted = Arc::new(counted);
     let requests = match read {
         Ok(json) => stream::iter(types.read_all(holding(json, Arc::clone(&counted)))).boxed(),
-        Err(failure) => stream::iter([Err(failure)]).boxed(),
+        Err(failure) => {
+            drop(counted);
+            api.note_limit(&failure);
+            return refuse_unread(unread, &failure).await;
+        }
     };
-    call(api, context, handler, types, requests).await
+    call(api, context, method, types, requests).await
 }
 
 /// Executes a call. As in etcd, a unary call reads only the first request, and a missing request is
@@ -93,7 +98,7 @@ pub(super) async fn serve(
 pub(super) async fn call(
     api: Arc<Api>,
     context: Context,
-    handler: Handler,
+    method: &Method,
     types: &Types,
     mut requests: Requests,
 ) -> Response<Body> {
@@ -105,7 +110,10 @@ pub(super) async fn call(
         Ok(message) => message.unwrap_or_default(),
         Err(failure) => return refuse(&failure),
     };
-    match handler {
+    if let Err(failure) = check_length(message.len(), api.message_bytes_max(&context)) {
+        return refuse(&failure);
+    }
+    match method.handler {
         Handler::Unary(_) if context.needs_leader && !api.service.has_leader() => {
             refuse(&Failure::NO_LEADER)
         }
@@ -130,24 +138,37 @@ pub(super) async fn call(
         }
         Handler::Streaming(handler) => {
             let requests = stream::iter([Ok(message)]).chain(requests).boxed();
-            let types = types.clone();
-            let lines = handler(Arc::clone(&api), context, requests).map(move |response| {
-                let line = match response.and_then(|response| types.write(response)) {
-                    Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
-                    Err(failure) => error_line(&failure),
-                };
-                Ok::<_, Infallible>(Frame::data(Bytes::from(line)))
-            });
-            with_headers(StatusCode::OK, JSON, Body::new(StreamBody::new(lines)))
+            let within = if method.may_stay_silent() { SILENCE_MAX } else { Duration::MAX };
+            match opened(handler(Arc::clone(&api), context, requests), within).await {
+                Ok(responses) => in_lines(StatusCode::OK, responses, types.clone()),
+                Err(failure) => in_lines(
+                    status_of(&failure),
+                    stream::iter([Err(failure)]).boxed(),
+                    types.clone(),
+                ),
+            }
         }
     }
 }
 
+/// Responds with one line, in one chunk, for each response of a stream.
+fn in_lines(status: StatusCode, responses: Responses, types: Types) -> Response<Body> {
+    let lines = responses.map(move |response| {
+        let line = match response.and_then(|response| types.write(response)) {
+            Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
+            Err(failure) => error_line(&failure),
+        };
+        Ok::<_, Infallible>(Frame::data(Bytes::from(line)))
+    });
+    with_headers(status, JSON, Body::new(StreamBody::new(lines)))
+}
+
 async fn read(body: &mut LimitedBody, bytes_max: usize) -> Result<Bytes, Failure> {
+    let declared_bytes = to_usize(body.size_hint().lower());
     let body = Limited::new(body, bytes_max).collect().await;
     let body = body.map_err(|error| match error.downcast::<Failure>() {
         Ok(failure) => *failure,
-        Err(_) => Failure::REQUEST_TOO_LARGE,
+        Err(_) => too_long(declared_bytes.max(bytes_max + 1), bytes_max),
     });
     Ok(body?.to_bytes())
 }
@@ -164,14 +185,27 @@ pub(super) async fn refuse_unread(body: Incoming, failure: &Failure) -> Response
 
 /// Responds with an error.
 pub(super) fn refuse(failure: &Failure) -> Response<Body> {
-    let status = StatusCode::from_u16(failure.http_status()).unwrap_or(StatusCode::BAD_REQUEST);
-    refuse_as(status, failure)
+    refuse_as(status_of(failure), failure)
+}
+
+fn status_of(failure: &Failure) -> StatusCode {
+    StatusCode::from_u16(failure.http_status()).unwrap_or(StatusCode::BAD_REQUEST)
 }
 
 /// Responds with an error and an explicit HTTP status.
 pub(super) fn refuse_as(status: StatusCode, failure: &Failure) -> Response<Body> {
+    let mut response = respond(status, JSON, error_json(failure));
+    // HTTP requires this header with the status 401.
+    if let (StatusCode::UNAUTHORIZED, Ok(text)) = (status, failure.text().parse()) {
+        response.headers_mut().insert(WWW_AUTHENTICATE, text);
+    }
+    response
+}
+
+/// Returns the body of a refusal.
+pub(super) fn error_json(failure: &Failure) -> Vec<u8> {
     let (error, code) = (failure.text(), failure.code() as i32);
-    respond(status, JSON, to_json(&ErrorJson { error, code, message: error }))
+    to_json(&ErrorJson { error, code, message: error })
 }
 
 /// Responds to an unknown path below `/v3`.

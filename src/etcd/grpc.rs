@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 
 use bytes::{Buf, BufMut, Bytes};
-use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, poll_fn};
+use futures_util::{StreamExt, TryStreamExt};
 use hyper::body::Incoming;
 use tonic::body::Body;
 use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
@@ -20,6 +20,7 @@ use super::context::Context;
 use super::failure::Failure;
 use super::message::Requests;
 use super::methods::StreamingHandler;
+use super::opening::{SILENCE_MAX, opened};
 use crate::telemetry::GrpcCall;
 
 /// The maximum size of a client's message on a stream. It is small because such messages contain
@@ -84,7 +85,7 @@ impl StreamingService<Bytes> for Call {
         let (api, context) = (Arc::clone(&self.api), self.context.clone());
         let mut responses = (self.handler)(api, context, requests(request.into_inner()));
         let mut counted = self.counted.take();
-        let replies = poll_fn(move |waker| {
+        let responses = poll_fn(move |waker| {
             let response = ready!(responses.poll_next_unpin(waker));
             if !matches!(response, Some(Ok(_)))
                 && let Some(mut ended) = counted.take()
@@ -92,10 +93,13 @@ impl StreamingService<Bytes> for Call {
                 let failure = response.as_ref().and_then(|response| response.as_ref().err());
                 ended.code = failure.map_or("OK", Failure::code_name);
             }
-            Poll::Ready(response.map(|response| response.map_err(Status::from)))
+            Poll::Ready(response)
         })
         .boxed();
-        Box::pin(std::future::ready(Ok(Response::new(replies))))
+        Box::pin(async move {
+            let responses = opened(responses, SILENCE_MAX).await?;
+            Ok(Response::new(responses.map_err(Status::from).boxed()))
+        })
     }
 }
 

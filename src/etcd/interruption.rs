@@ -2,8 +2,7 @@
 //!
 //! # Invariants
 //! - Each such stream ends when the node stops. Otherwise the shutdown would wait for its clients.
-//! - Each one honours `hasleader`, as in etcd: it is refused while no leader is known, and ends
-//!   when the node has a fault.
+//! - Each one honours `hasleader`, as in etcd: it ends when the node has a fault.
 //! - The code is `Unavailable`. Go's client cancels its watches after `no leader`, and resumes them
 //!   after any other text. `no leader` is therefore sent only to clients that set `hasleader`, and
 //!   only if it is true.
@@ -24,9 +23,6 @@ pub(super) fn interruptible<T: Send + 'static>(
     context: Context,
     open: impl FnOnce(Context) -> Responses<T>,
 ) -> Responses<T> {
-    if context.needs_leader && !service.has_leader() {
-        return stream::iter([Err(Failure::NO_LEADER)]).boxed();
-    }
     let ends_on = if context.needs_leader { EndsOn::AnyFault } else { EndsOn::Stop };
     let fault = service.wait_for_fault(ends_on);
     let failure = Box::pin(async move {

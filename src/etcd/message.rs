@@ -82,6 +82,17 @@ fn frame(message: &impl Message, rest_bytes: usize) -> Bytes {
     frame.into()
 }
 
+/// Refuses a request message that is too long to be decoded.
+pub(super) fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
+    if bytes <= bytes_max { Ok(()) } else { Err(too_long(bytes, bytes_max)) }
+}
+
+/// Returns the error with which Go's gRPC refuses a long message.
+pub(super) fn too_long(bytes: usize, bytes_max: usize) -> Failure {
+    let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
+    Failure::custom(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max")
+}
+
 /// Decodes a request.
 pub(super) fn decode<T: Message + Default>(message: Bytes) -> Result<T, Failure> {
     let decoded = T::decode(message);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 
 use super::Trusted;
 use super::context::Context;
@@ -29,6 +29,11 @@ impl Method {
     /// Returns whether a single step of the call takes time in proportion to the store.
     pub(super) fn has_long_step(&self) -> bool {
         self.name == "etcdserverpb.Maintenance/Defragment"
+    }
+
+    /// Returns whether a stream may have no response to its first request for any length of time.
+    pub(super) fn may_stay_silent(&self) -> bool {
+        self.name == "v3electionpb.Election/Observe"
     }
 
     /// Returns whether the call may need permissions on keys. Only then does etcd refuse a JWT that
@@ -142,6 +147,9 @@ macro_rules! streaming {
             handler: Handler::Streaming(|api, mut context, messages| {
                 let messages = authenticated(&api, &mut context, $name, messages);
                 let requests = messages.map(|message| message.and_then(decode)).boxed();
+                if context.needs_leader && !api.service.has_leader() {
+                    return stream::iter([Err(Failure::NO_LEADER)]).boxed();
+                }
                 let responses = $handler(api, context, requests);
                 responses.map(|response| response.map(|response| encode(&response))).boxed()
             }),

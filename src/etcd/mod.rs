@@ -41,6 +41,7 @@ mod lease;
 mod maintenance;
 mod message;
 mod methods;
+mod opening;
 mod peer_routes;
 mod probes;
 mod recipes;

@@ -55,9 +55,9 @@ impl RequestBudget {
 }
 
 impl<B> LimitedBody<B> {
-    /// Returns what keeps the request's bytes counted.
-    pub(super) fn into_permit(self) -> Option<OwnedSemaphorePermit> {
-        self.held
+    /// Returns the unread body, and what keeps the bytes that were read counted.
+    pub(super) fn into_parts(self) -> (B, Option<OwnedSemaphorePermit>) {
+        (self.body, self.held)
     }
 
     /// Counts more bytes of the request.

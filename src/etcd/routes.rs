@@ -123,12 +123,10 @@ impl Routes {
         };
         if let Some(accepted) = websocket::handshake(&mut request) {
             let context = self.context(method, request.headers(), peer);
-            if let Some(failure) = self.refusal(method, &context) {
-                self.api.note_unauthenticated(peer, &failure);
-                return gateway::refuse(&failure);
-            }
+            let refusal = self.refusal(method, &context);
+            let refusal = refusal.inspect(|failure| self.api.note_unauthenticated(peer, failure));
             let (upgrade, types) = (hyper::upgrade::on(request), types.clone());
-            let call = WebSocketCall { upgrade, context, handler: method.handler, types };
+            let call = WebSocketCall { upgrade, context, method, types, refusal };
             *peer.websocket.lock() = Some(Box::new(call));
             return accepted;
         }
@@ -152,7 +150,7 @@ impl Routes {
             }
             Ok(signature) => {
                 let signature = signature.map(|checked| (checked, peer));
-                gateway::serve(api, context, method.handler, types, body, signature).await
+                gateway::serve(api, context, method, types, body, signature).await
             }
         }
     }

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use super::Api;
 use super::context::Context;
 use super::failure::Failure;
-use super::message::{FRAME_HEAD_BYTES, Framed, Responses};
+use super::message::{FRAME_HEAD_BYTES, Framed, Responses, check_length};
 use super::methods::UnaryHandler;
 use super::request_body::LimitedBody;
 use crate::bounded::{Bounded, is_too_long};
@@ -112,14 +112,6 @@ async fn read(body: &mut LimitedBody, bytes_max: usize, is_gzip: bool) -> Result
     read.map_err(|_| malformed("grpc: failed to decompress the received message"))?;
     body.take(decompressed.len())?;
     Ok(decompressed.into())
-}
-
-fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
-    if bytes <= bytes_max {
-        return Ok(());
-    }
-    let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
-    Err(Failure::custom(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max"))
 }
 
 /// A message, followed by the trailers with the call's status.

@@ -96,7 +96,7 @@ def websocket_refusals(cluster):
     enable_auth(a)
     token = Gateway(f"{a.address}:2379", ("root", "r")).headers["Authorization"]
     expect(not is_served() and not is_served("Authorization: wrong\r\n"), "served without a user")
-    refused(WebSocket, a, "kv/range", saying="400")
+    expect_equal(WebSocket(a, "kv/range").ask(key=KEY)["message"], "etcdserver: user name is empty", "a range")
     expect(is_served(f"Sec-WebSocket-Protocol: Bearer, {token}\r\n"), "a browser's token is refused")
     (watch := WebSocket(a, "watch", f"Authorization: {token}\r\n")).ask(create_request={"key": KEY})
     a.server.stop(signal.SIGTERM)

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use crate::etcd::Api;
-use crate::etcd::api::ETCD_CLUSTER_VERSION;
+use crate::etcd::api::{ETCD_CLUSTER_VERSION, to_usize};
 use crate::etcd::context::Context;
 use crate::etcd::failure::Failure;
 use crate::etcd::message::{Requests, Responses};
@@ -29,6 +29,8 @@ use crate::storage::snapshot::trailer::padding_bytes;
 
 /// Bytes in one message.
 const BLOB_BYTES: usize = 32 * 1_024;
+/// The length of the SHA-256 that ends the file.
+const CHECKSUM_BYTES: u64 = 32;
 /// How often to poll whether the snapshot has been written.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -72,7 +74,7 @@ async fn send_file(
         return portable.send(digest, send_piece).await;
     }
     let padding = padding_bytes(size_bytes);
-    let mut left = size_bytes + padding + 32;
+    let mut left = size_bytes + padding + CHECKSUM_BYTES;
     let mut hasher = Sha256::new();
     let mut offset_bytes = 0;
     while offset_bytes < size_bytes {
@@ -115,7 +117,10 @@ async fn send_blobs(
     mut hasher: Option<&mut Sha256>,
 ) -> bool {
     while !bytes.is_empty() {
-        let blob = bytes.split_to(bytes.len().min(BLOB_BYTES));
+        // As in etcd, the checksum has a message of its own.
+        let section_bytes =
+            if *left > CHECKSUM_BYTES { *left - CHECKSUM_BYTES } else { CHECKSUM_BYTES };
+        let blob = bytes.split_to(bytes.len().min(BLOB_BYTES).min(to_usize(section_bytes)));
         if let Some(hasher) = &mut hasher {
             hasher.update(&blob);
         }

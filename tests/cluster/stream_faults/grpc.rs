@@ -2,16 +2,20 @@
 
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use chainfire::etcd::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use chainfire::wait::soon;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tokio::net::TcpStream;
 use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
+use tonic::codec::Codec as _;
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
@@ -95,7 +99,7 @@ impl Etcd {
         self.open_with(path, stream::iter([message])).await
     }
 
-    /// Opens a stream with these requests.
+    /// Opens a stream with these requests. If it is refused, its first read returns the error.
     pub async fn open_with<Q, R>(
         &self,
         path: &'static str,
@@ -108,7 +112,13 @@ impl Etcd {
         let (mut grpc, path) = (self.grpc.clone(), path.parse().expect("a path"));
         grpc.ready().await.expect("connected");
         let request = self.request(messages.chain(stream::pending()));
-        grpc.streaming(request, path, ProstCodec::default()).await.expect("opened").into_inner()
+        match grpc.streaming(request, path, ProstCodec::default()).await {
+            Ok(response) => response.into_inner(),
+            Err(status) => {
+                let body = StreamBody::new(stream::iter([Err::<Frame<Bytes>, _>(status)]));
+                Streaming::new_request(ProstCodec::<Q, R>::default().decoder(), body, None, None)
+            }
+        }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {

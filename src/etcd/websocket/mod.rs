@@ -3,6 +3,8 @@
 //! The call runs in the task of its connection, after hyper has released the socket. It therefore
 //! keeps the connection's slot, and ends with the listener.
 
+mod metered;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,9 +16,11 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::error::CapacityError;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
@@ -25,22 +29,28 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tonic::body::Body;
 
 use super::context::Context;
+use super::failure::Failure;
+use super::gateway::{DISCARD_BYTES_MAX, DISCARD_TIMEOUT};
 use super::json::Types;
-use super::methods::Handler;
+use super::message::too_long;
+use super::methods::{Handler, Method};
 use super::request_body::SMALL_MESSAGE_BYTES;
 use super::{Api, gateway};
+use metered::Metered;
 
 /// The size of a socket's read buffer. Most clients send only a few short messages.
 const READ_BYTES: usize = 4 * 1_024;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
 
 /// A call whose handshake was accepted.
 pub(super) struct WebSocketCall {
     pub(super) upgrade: OnUpgrade,
     pub(super) context: Context,
-    pub(super) handler: Handler,
+    pub(super) method: &'static Method,
     pub(super) types: Types,
+    /// The response to any request. A browser could not read it from a refused handshake.
+    pub(super) refusal: Option<Failure>,
 }
 
 /// Returns the response to a WebSocket handshake, or `None` for any other request.
@@ -61,34 +71,55 @@ pub(super) fn handshake(request: &mut Request<Incoming>) -> Option<Response<Body
 impl WebSocketCall {
     /// Serves the call until either side ends it.
     pub(super) async fn serve(self, api: Arc<Api>) {
-        let Self { upgrade, context, handler, types } = self;
+        let Self { upgrade, context, method, types, refusal } = self;
         let Ok(upgraded) = upgrade.await else { return };
-        // The library buffers a whole message, so a large one is counted before it arrives.
-        let mut budget = api.limit_body((), &context);
-        let large_bytes = 2 * api.message_bytes_max(&context);
-        let is_large = matches!(handler, Handler::Unary(_)) && budget.take(large_bytes).is_ok();
-        let bytes_max = Some(if is_large { large_bytes } else { 2 * SMALL_MESSAGE_BYTES });
+        // The messages of a stream are too short to be counted, as with gRPC.
+        let is_unary = matches!(method.handler, Handler::Unary(_));
+        let budget = is_unary.then(|| api.limit_body((), &context));
+        let message_bytes =
+            if is_unary { api.message_bytes_max(&context) } else { SMALL_MESSAGE_BYTES };
+        let bytes_max = Some(2 * message_bytes);
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BYTES)
             .max_message_size(bytes_max)
             .max_frame_size(bytes_max);
-        let mut socket =
-            Socket::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+        let metered = Metered::new(TokioIo::new(upgraded), budget);
+        let mut socket = Socket::from_raw_socket(metered, Role::Server, Some(config)).await;
         let ((sender, mut received), decoder) = (mpsc::channel(1), types.clone());
+        let admitted = refusal.clone().map_or(Ok(()), Err);
         let requests = stream::poll_fn(move |waker| received.poll_recv(waker))
-            .flat_map(move |json| stream::iter(decoder.read_all(json)));
-        let response = gateway::call(api, context, handler, &types, requests.boxed());
+            .flat_map(move |json| stream::iter(decoder.read_all(json)))
+            .map(move |request| admitted.clone().and(request));
+        let response = gateway::call(Arc::clone(&api), context, method, &types, requests.boxed());
         let frames = stream::once(response).flat_map(|response| frames(response.into_body()));
-        let (code, reason) = match relay(&mut socket, sender, frames.boxed()).await {
-            Ok(()) => (CloseCode::Normal, ""),
-            Err(Error::Capacity(_)) => (CloseCode::Size, "the message is too large"),
-            Err(_) => (CloseCode::Protocol, ""),
+        let relayed = relay(&mut socket, sender, frames.boxed()).await;
+        let (code, reason, failure) = match relayed {
+            Ok(()) => (CloseCode::Normal, "", None),
+            Err(Error::Capacity(CapacityError::MessageTooLong { size, max_size })) => {
+                (CloseCode::Size, "the message is too large", Some(too_long(size, max_size)))
+            }
+            Err(Error::Io(error)) => (CloseCode::Again, "", error.downcast::<Failure>().ok()),
+            Err(_) => (CloseCode::Protocol, "", None),
         };
-        // The client may already have disconnected.
-        let _ = socket.close(Some(CloseFrame { code, reason: reason.into() })).await;
-        // The library does not flush its response to the client's close.
-        let _ = socket.get_mut().shutdown().await;
+        let failure = failure.filter(|_| is_unary).map(|failure| refusal.unwrap_or(failure));
+        let failure = failure.inspect(|failure| api.note_limit(failure));
+        close(socket, failure, CloseFrame { code, reason: reason.into() }).await;
     }
+}
+
+/// Sends the error, if there is one, and closes. The client may already have disconnected.
+async fn close(mut socket: Socket, failure: Option<Failure>, close: CloseFrame) {
+    if let Some(json) = failure.as_ref().map(gateway::error_json) {
+        let frame = Frame::message(json, OpCode::Data(Data::Text), true);
+        let _ = socket.send(Message::Frame(frame)).await;
+    }
+    let _ = socket.close(Some(close)).await;
+    let mut socket = socket.into_inner().socket;
+    // The library does not flush its response to the client's close.
+    let _ = socket.shutdown().await;
+    // Unread bytes would reset the connection, and the client could lose the last message.
+    let mut unread = socket.take(DISCARD_BYTES_MAX as u64);
+    let _ = timeout(DISCARD_TIMEOUT, copy(&mut unread, &mut sink())).await;
 }
 
 async fn relay(
@@ -108,8 +139,11 @@ async fn relay(
                 (Some(permit), Some(data)) if data.is_text() || data.is_binary() => {
                     permit.send(data.into_data());
                 }
-                // Without this, pongs would accumulate for a client that does not read.
-                _ => socket.flush().await?,
+                (_, Some(other)) => {
+                    socket.get_mut().note_dropped(other.len());
+                    // Without this, pongs would accumulate for a client that does not read.
+                    socket.flush().await?;
+                }
             },
             frame = responses.next() => match frame {
                 Some(frame) => socket.send(Message::Frame(frame)).await?,
