@@ -16,6 +16,12 @@ check_differences() {
     tests/etcd/differential/run "$CHAINFIRE_BIN" "$@"
 }
 
+# check_sizes CLIENT...: gives the clients large data, an expired login and a member without a leader.
+check_sizes() {
+    echo "--- sizes $*"
+    tests/etcd/sizes/run "$CHAINFIRE_BIN" "$@"
+}
+
 # check_patroni [MODE]: it needs root, to run PostgreSQL as the user postgres.
 check_patroni() {
     echo "--- patroni $*"

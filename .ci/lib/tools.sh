@@ -27,6 +27,7 @@ need() {
         etcdctl | etcdctl-3.5) cached from_debian_suite etcd-client trixie ;;
         etcdctl-3.4) cached from_debian_suite etcd-client bookworm ;;
         grpcio) python_library grpcio==1.86.1 ;;
+        h2) python_library h2==4.4.1 ;;
         helm) cached from_conda kubernetes-helm 4.2.0 ;;
         kit-etcd-client) cached from_rust_client "$tool" "$(cat "$checkout"/tests/etcd/clients/rust/{Cargo.*,src/*} | digest)" ;;
         kubectl) cached from_conda kubernetes-client 1.34.3 ;;

@@ -87,10 +87,11 @@ class Stream:
 class Client:
     """`transcript` is a list of (label, request, response). Clients derived from this one share it."""
 
-    def __init__(self, server, transcript, threads):
-        self.server, self.transcript, self.background = server, transcript, threads.submit
+    def __init__(self, members, transcript, threads):
+        self.server, *self.others = members
+        self.transcript, self.background = transcript, threads.submit
         self.resources = contextlib.ExitStack()
-        self.channel = self._connect(server.etcd)
+        self.channel = self._connect(self.server.etcd)
         self.metadata, self.compression, self.user = (), None, ""
 
     def _connect(self, address):

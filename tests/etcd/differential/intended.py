@@ -29,6 +29,12 @@ class Intended:
 NUMBER, ANY = r"\d+", ".*"
 DENIED = "PERMISSION_DENIED: etcdserver: permission denied"
 NO_KEY = "etcdserver: key is not provided"
+BAD_TOKEN = "etcdserver: invalid auth token"
+# The labels of scenarios/envelope.py begin with the transport.
+ENVELOPE = "(grpc|json|websocket) "
+CODE = r"status|trailers\.grpc-status|messages\.0(\.error)?\.code"
+TEXT = r"trailers\.grpc-message|messages\.0(\.error)?\.message"
+LOSES_CODES = ENVELOPE + "(Lock|Unlock|Campaign|Proclaim|Leader|Resign|Defragment|Hash|HashKV|Snapshot) "
 
 INTENDED = [
     Intended(
@@ -148,14 +154,28 @@ INTENDED = [
         "etcd keeps sending data after access is revoked",
         Case(".*Watch without the role", "canceled", "False", "True"),
         Case(".*Watch after a new password", "error", "OK", "UNAVAILABLE: .*"),
+        Case(ENVELOPE + "Watch after the token ended", r"trailers|messages\.0\.error", "absent", r"\{\}|.*14.*invalid auth token.*"),
+        Case(ENVELOPE + "Watch after the token ended", "end", "absent", "complete"),
+        Case(ENVELOPE + "Watch after the token ended", r"messages\..*", ANY, "absent"),
     ),
     Intended(
-        "Lock, Election, hashes, `defrag` and `member remove` report some errors as `Unknown`",
-        "`PermissionDenied`, `InvalidArgument` or `FailedPrecondition`",
+        "Lock, Election, hashes, snapshots, `defrag` and `member remove` report some errors as `Unknown`",
+        "the code and text that the error has in other calls",
         "etcd loses the code, and some clients retry `Unknown`",
         Case(".*: (Lock|Leader|Hash|HashKV|Defragment)", "error", "UNKNOWN: .*permission denied", DENIED),
         Case("(Unlock|Proclaim|Resign).*", "error", f"UNKNOWN: {NO_KEY}", f"INVALID_ARGUMENT: {NO_KEY}"),
         Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRE.*started members"),
+        Case(LOSES_CODES + "with a bad token", CODE, "2|500", "16|401"),
+        Case(LOSES_CODES + "with a bad token", TEXT, "auth: invalid auth token", BAD_TOKEN),
+        Case(LOSES_CODES + "with a bad token", r"headers\.www-authenticate", "absent", BAD_TOKEN),
+        Case(LOSES_CODES + "without space", CODE, "2|500", "8|429"),
+    ),
+    Intended(
+        "`Observe` with a bad token ends without an error",
+        "`invalid auth token`",
+        "The client must learn that it has to log in again",
+        Case(ENVELOPE + "Observe with a bad token", CODE, "0|200", "16|401"),
+        Case(ENVELOPE + "Observe with a bad token", ANY, "absent|", ANY),
     ),
     Intended(
         "`member update` makes etcd 3.5 list a learner as a voter",
@@ -180,15 +200,84 @@ INTENDED = [
     ),
     Intended(
         "`downgrade`",
-        "`Unimplemented`; a member [can go back](operations/upgrade.md) until the upgrade is finished",
+        "`Unimplemented`, or 404 with JSON; a member [can go back](operations/upgrade.md) until the upgrade is finished",
         "It selects one of etcd's releases",
         Case("Downgrade", "error", "OK", "UNIMPLEMENTED: .*"),
+        Case(ENVELOPE + "Downgrade.*", ANY, ANY, ANY),
     ),
     Intended(
-        "a JSON error has the field `error` only in some builds",
-        "always, beside `message`",
-        "Some clients need it",
+        "the fields of a JSON error depend on the build",
+        "it has those of every build: `error`, and in a stream `grpc_code`, `http_code` and `http_status`",
+        "Some clients need them",
         Case("POST .*", r"body\.error", "absent", "etcdserver: .*"),
+        Case(ENVELOPE + ANY, r"messages\.0\.error(\.(grpc_code|http_code|http_status))?", "absent", "[^{]*"),
+    ),
+    Intended(
+        "the text of the error for a malformed request, or for JSON of twice the size limit",
+        "the same code with another text or other numbers",
+        "They come from the parser",
+        Case(ENVELOPE + ".* malformed", TEXT, "(grpc:|invalid character) .*", "(malformed message|json): .*"),
+        Case("(json|websocket) Put of 3300000 bytes", TEXT, *[r"grpc: received message larger than max \(.*"] * 2),
+    ),
+    Intended(
+        "a response of a watch has up to 1,000 past revisions of any size; a fragment grows with `--max-request-bytes`",
+        "past revisions come in responses of about 1 MiB, and a fragment stays below 2 MiB",
+        "Most gRPC libraries refuse a message above 4 MiB",
+        Case(".*Watch (of a backlog of 30|in fragments under a high limit)", "boundaries", r"\[\(\d+, False\)\]", ANY),
+        Case(".*Watch (of a backlog of 30|in fragments under a high limit)", "largest", "4194304", "2097152"),
+    ),
+    Intended(
+        "each response of a backlog has the store's revision in its header",
+        "only the last one does; the others have that of their last event",
+        "A client that resumes after etcd's header skips events",
+        Case(".*Watch of a backlog of 1100", "is_header_ahead", "True", "False"),
+    ),
+    Intended(
+        "a read or a write that waits for a leader in vain times out",
+        "`Unavailable` with `no leader`",
+        "Nothing was written, so the client can safely try another member",
+        Case(ENVELOPE + "(Range|Put) without a leader", TEXT, ".*(timed out|deadline exceeded)", "etcdserver: no leader"),
+        Case(ENVELOPE + "Put without a leader", CODE, "4|504", "14|503"),
+    ),
+    Intended(
+        "a member without a leader sends a snapshot of its own state",
+        "`no leader`; stop the member and use `chainfire snapshot save --from-data-dir`",
+        "A backup that succeeds has every acknowledged write",
+        Case(ENVELOPE + "Snapshot without a leader", CODE, "0|200", "14|503"),
+        Case(ENVELOPE + "Snapshot without a leader", TEXT, "", "etcdserver: no leader"),
+        Case(ENVELOPE + "Snapshot without a leader", r"messages\.0\.error", "absent", ".*no leader.*"),
+        Case(ENVELOPE + "Snapshot without a leader", r"messages\..*", ANY, "absent"),
+    ),
+    Intended(
+        "the headers of a stream wait for its first message or error",
+        "with gRPC, and for `Observe`, they wait at most a second",
+        "A client may wait for them before it causes the first message",
+        Case("grpc LeaseKeepAlive without a leader", r"headers\.(:status|content-type)", "absent", "200|application/grpc"),
+        Case("grpc LeaseKeepAlive without a leader", r"trailers\.(:status|content-type)", "200|application/grpc", "absent"),
+    ),
+    Intended(
+        "`remaining_bytes` of a snapshot leaves out the checksum",
+        "it includes the checksum",
+        "A client that stops at zero gets the whole file",
+        Case(ENVELOPE + "Snapshot.*", r"messages\.0\.remaining_bytes", "absent", "32"),
+    ),
+    Intended(
+        "an empty `grpc-message` after a success; the headers of a CORS preflight in every response",
+        "neither; but `date`, `chainfire-limit`, and `grpc-metadata-content-type` on errors too",
+        "The protocols make them optional",
+        Case("grpc .*", r"trailers\.grpc-message", "", "absent"),
+        Case("json .*", r"headers\.access-control-allow-(headers|methods)", ANY, "absent"),
+        Case(ENVELOPE + ANY, r"(headers|trailers)\.(date|chainfire-limit|grpc-metadata-content-type)", "absent", ANY),
+    ),
+    Intended(
+        "a large JSON response is chunked; a WebSocket has one frame for a message, and ends without a close frame",
+        "it can have a length; a large range has several frames, and a close frame is sent",
+        "HTTP and WebSocket libraries accept both",
+        Case(r"json \w+ of . MB", r"headers\.transfer-encoding|trailers", r"chunked|\{\}", "absent"),
+        Case(r"json \w+ of . MB", r"headers\.content-length", "absent", "present"),
+        Case("websocket Range of 3 MB", "is fragmented", "False", "True"),
+        Case("websocket .*", "end", "disconnected", "close 1000"),
+        Case("websocket Put of 3300000 bytes", "end", "disconnected", "close 1009"),
     ),
 ]
 

@@ -2,8 +2,11 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
-from . import auth, cluster, cuts, gateway, kv, large, lease, recipes, watch
+from tests.etcd.differential.transports import TRANSPORTS
+
+from . import auth, cluster, cuts, envelope, gateway, kv, large, lease, recipes, watch
 
 
 @dataclass
@@ -13,11 +16,13 @@ class Scenario:
     play: Callable
     flags: tuple = ()
     is_random: bool = False
+    members: int = 1
 
 
 WIDE = ("--max-txn-ops=10000", f"--max-request-bytes={10 << 20}")
 
 SCENARIOS = {
+    "envelope-no-leader": Scenario(envelope.no_leader, members=3),
     "large-lease": Scenario(large.lease_with_many_keys, WIDE),
     "large-responses": Scenario(large.responses, WIDE),
     "large-delete": Scenario(large.delete_of_many_keys, WIDE),
@@ -41,4 +46,14 @@ SCENARIOS = {
     "cluster": Scenario(cluster.members),
     "maintenance": Scenario(cluster.maintenance),
     "gateway": Scenario(gateway.calls),
+    **{
+        f"envelope-{name}-{transport}": Scenario(partial(play, transport=transport), ("--bcrypt-cost=4",))
+        for name, play in (("sizes", envelope.sizes), ("methods", envelope.methods), ("storage", envelope.storage_failures))
+        for transport in TRANSPORTS
+    },
+    "envelope-backlogs": Scenario(envelope.backlogs),
+    "envelope-fragments": Scenario(partial(envelope.fragments, case="by default")),
+    "envelope-fragments-low": Scenario(partial(envelope.fragments, case="under a low limit"), ("--max-request-bytes=262144",)),
+    "envelope-fragments-high": Scenario(partial(envelope.fragments, case="under a high limit"), WIDE),
+    "envelope-idle": Scenario(envelope.idle_websockets),
 }
