@@ -305,7 +305,7 @@ fn is_failed(error: &Error) -> bool {
 
 fn rejection_label(rejection: Rejection) -> &'static str {
     match rejection {
-        Rejection::Authentication => "authentication failed",
+        Rejection::WrongKey | Rejection::Authentication => "authentication failed",
         Rejection::Tls => "unavailable",
     }
 }
@@ -313,7 +313,12 @@ fn rejection_label(rejection: Rejection) -> &'static str {
 /// Formats a client error for the command line, with advice.
 fn describe(error: &Error) -> String {
     match error.refusal() {
-        Some(Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. }) => {
+        Some(
+            Refusal::NoLeader
+            | Refusal::NoQuorum
+            | Refusal::FullWithoutQuorum
+            | Refusal::Stale { .. },
+        ) => {
             return format!(
                 "{error}; the cluster may have lost quorum: check it with 'chainfire status'"
             );

@@ -237,13 +237,17 @@ impl From<Failure> for Status {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. } => Self::NO_LEADER,
+            Refusal::NoLeader
+            | Refusal::NoQuorum
+            | Refusal::FullWithoutQuorum
+            | Refusal::Stale { .. } => Self::NO_LEADER,
             // There is a leader, and the write has waited in vain.
             Refusal::Outdated => Self::TIMED_OUT,
             Refusal::ReadOnly
             | Refusal::Importing
             | Refusal::Repeated
             | Refusal::CannotVote { .. }
+            | Refusal::CannotWrite { .. }
             | Refusal::LosesQuorum { .. } => {
                 let message = refusal.message(Dialect::Etcd);
                 Self::custom(Code::FailedPrecondition, format!("etcdserver: {message}"))
@@ -395,6 +399,7 @@ mod tests {
             Refusal::Importing.in_apply().into(),
             WatchEnd::from(Refusal::Importing).into(),
             RequestError::from(Refusal::CannotVote { node: 2 }).into(),
+            RequestError::from(Refusal::CannotWrite { node: 2 }).into(),
             RequestError::from(Refusal::LosesQuorum { alive: 1, voters: 2 }).into(),
         ] {
             assert_eq!(failure.code(), Code::FailedPrecondition, "{failure}");

@@ -30,7 +30,7 @@ impl Archiver {
         let outcome = self.delete_expired(archive, checks, &mut expiry.verified).await;
         let pause = expiry.backoff.after(outcome.is_ok(), RETRY_PAUSE_MAX);
         expiry.retry_at = Some(Instant::now() + pause);
-        let outcome = outcome.map_err(|error| format!("nothing expires: {error}").into());
+        let outcome = outcome.map_err(|error| Failure::Expiry(Box::new(error)));
         self.record_outcome(|it| &mut it.expiry_error, outcome);
     }
 

@@ -18,8 +18,6 @@ use crate::storage::archive::{Archive, ArchiveError, Catalog, Claim, LogObject, 
 use crate::storage::snapshot::SnapshotReader;
 use crate::types::{LogOperation, StoreId};
 
-pub(super) const OTHER_HISTORY: &str = "the archive belongs to another history";
-
 /// How long the leader may take to confirm that it has every committed entry.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -98,7 +96,7 @@ impl Archiver {
         self.handles.raft.read_barrier(Instant::now() + CONFIRM_TIMEOUT).await?;
         if let Some(foreign) = self.find_foreign(archive, &end, compared).await? {
             self.leave(archive, &end, foreign).await?;
-            return Err(OTHER_HISTORY.into());
+            return Err(Failure::OtherHistory);
         }
         self.continue_from(&end);
         compared.index = self.tail().map(|tail| tail.last);

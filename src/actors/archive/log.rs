@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::history::{Compared, OTHER_HISTORY};
+use super::history::Compared;
 use super::{Archiver, Backoff, Failure, TICK};
 use crate::storage::archive::times::{has_commands, time_of};
 use crate::storage::archive::{
@@ -141,7 +141,7 @@ impl Archiver {
             }
             if !batch.has_write {
                 uploads.backoff = Backoff::default();
-                self.record_outcome(|it| &mut it.log_error, Ok(()));
+                self.record_outcome(|it| &mut it.log_error, Ok::<_, Failure>(()));
             }
         }
         Ok(())
@@ -162,10 +162,10 @@ impl Archiver {
             match self.find_foreign(archive, &end, &mut compared).await? {
                 // This member is behind the one that wrote it.
                 Some(name) if name.index() > self.applied_index() => return Ok(()),
-                Some(_) => return Err(OTHER_HISTORY.into()),
+                Some(_) => return Err(Failure::OtherHistory),
                 None => self.continue_from(&end),
             }
-            let tail = self.continuable_tail().ok_or("the log does not continue the archive")?;
+            let tail = self.continuable_tail().ok_or(Failure::Discontinued)?;
             let mut batch = Batch::default();
             self.fill(&mut batch, tail).await?;
             let is_last = batch.bytes < OBJECT_BYTES;
@@ -190,7 +190,7 @@ impl Archiver {
         {
             let entries = self.raft.read_log(next..marked + 1).await;
             if entries.is_empty() {
-                return Err("the log has reached its size limit before it was archived".into());
+                return Err(Failure::LogPurged);
             }
             batch.extend(entries);
         }

@@ -10,6 +10,7 @@
 
 mod check;
 mod expiry;
+mod failure;
 mod history;
 mod inventory;
 mod log;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use ractor::ActorProcessingErr;
 use tokio::time::{Instant, sleep};
 
+use self::failure::Failure;
 use self::record::{Incident, Marks, Progress, Requests};
 use super::NodeHandles;
 use super::child::ChildActor;
@@ -48,8 +50,6 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_secs(2);
 
 /// How long `doctor` shows an incident. The alerts fire for as long.
 const INCIDENT_SHOWN: Duration = Duration::from_secs(3_600);
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub enum ArchiveMessage {
     /// Archive the store under its current ID.
@@ -206,8 +206,7 @@ impl Archiver {
         let mut registry = self.handles.raft.node_registry();
         let known = async { registry.wait_for(|it| it.store_id.is_some()).await.ok()?.store_id };
         let store = tokio::time::timeout(Duration::from_secs(30), known).await.ok().flatten();
-        let store = store
-            .ok_or("the store has no ID yet; after an upgrade, run 'chainfire upgrade finish'")?;
+        let store = store.ok_or(Failure::NoStoreId)?;
         let archive =
             bucket.archive(store, self.cluster_key.clone().filter(|_| self.config.archive_seal));
         *self.record().progress.lock() =
@@ -260,7 +259,7 @@ impl Archiver {
     fn record_outcome(
         &self,
         slot: fn(&mut Progress) -> &mut Option<String>,
-        outcome: Result<(), Failure>,
+        outcome: Result<(), impl std::error::Error>,
     ) {
         let error = outcome.err().map(|error| error.to_string());
         let before = std::mem::replace(slot(&mut self.record().progress.lock()), error.clone());

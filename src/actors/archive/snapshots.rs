@@ -50,7 +50,7 @@ impl Archiver {
                 sleep(TICK).await;
                 continue;
             }
-            let listed = archive.catalog().await.map_err(Failure::from);
+            let listed = archive.catalog().await;
             let outcome = listed.map(|it| self.record().progress.lock().set_listed(&it, tail));
             if outcome.is_ok() {
                 due = Instant::now() + self.at_most_retention(FULL_LISTING_INTERVAL);
@@ -80,11 +80,8 @@ impl Archiver {
             }
             let outcome = self.check_and_mend(archive, &mut checks, !tickets.is_empty()).await;
             let (is_ok, result) =
-                (outcome.is_ok(), outcome.map_err(|error| NotArchived::Failed(error.into())));
-            self.record_outcome(
-                |it| &mut it.snapshot_error,
-                result.clone().map(drop).map_err(Failure::from),
-            );
+                (outcome.is_ok(), outcome.map_err(|error| NotArchived::Failed(Arc::new(error))));
+            self.record_outcome(|it| &mut it.snapshot_error, result.clone().map(drop));
             self.record().requests.lock().settle(&tickets, &result);
             (due, checked_under) = (Instant::now(), claim);
             if is_ok {
@@ -121,7 +118,7 @@ impl Archiver {
         }
         read?;
         let newest = checks.inventory.newest().filter(|_| self.is_restorable(&checks.inventory));
-        let newest = newest.ok_or("the new snapshot, or the log after it, cannot be read back")?;
+        let newest = newest.ok_or(Failure::NotRestorable)?;
         checks.has_loss = false;
         Ok(newest)
     }
@@ -158,7 +155,7 @@ impl Archiver {
             }
             sleep(TICK).await;
         }
-        Err("this member no longer leads".into())
+        Err(Failure::NotLeader)
     }
 
     async fn upload_snapshot(

@@ -8,7 +8,6 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::Terminal;
 use crate::client::{Access, Error, Failure};
-use crate::rpc::transport::Refusal;
 use crate::rpc::transport::rejection::Rejection;
 use crate::types::access::ROOT;
 
@@ -25,7 +24,7 @@ pub(super) async fn run(
     tempfile::tempfile_in(directory).map_err(unwritable)?;
 
     let access = connect_as_node(global, ClusterKey::load(cluster_key)?).await;
-    let access = access.map_err(|error| blame_key_file(error, cluster_key))?;
+    let access = access.map_err(|error| blame_key_file(global, error, cluster_key))?;
     let key = access.create_key(ROOT).await.map_err(|error| match error {
         Error::Failed(Failure::PermissionDenied { .. }) if error.refusal().is_none() => {
             let reason = "the node runs an older release; name an upgraded one in --endpoints";
@@ -50,9 +49,8 @@ pub(super) async fn run(
 }
 
 /// Replaces the advice to check the credentials, which this command does not use.
-fn blame_key_file(error: CommandError, file: &Path) -> CommandError {
-    // `Rejection` does not distinguish a wrong secret from a wrong certificate.
-    if !error.line().contains(&Refusal::SignatureDoesNotMatch.to_string()) {
+fn blame_key_file(global: &GlobalOptions, error: CommandError, file: &Path) -> CommandError {
+    if global.rejections.last() != Some(Rejection::WrongKey) {
         return error;
     }
     let reason = format!(
@@ -60,7 +58,7 @@ fn blame_key_file(error: CommandError, file: &Path) -> CommandError {
          cluster; use the cluster key file that the nodes run with",
         file.display()
     );
-    CommandError::Rejected { rejection: Rejection::Authentication, reason }
+    CommandError::Rejected { rejection: Rejection::WrongKey, reason }
 }
 
 /// Connects with the cluster key. During a rotation the node may use the file's second secret.

@@ -14,7 +14,9 @@ use crate::net::TlsError;
 /// help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
-    /// One end does not accept the other's credentials or certificate.
+    /// The node does not know the access key, or has another secret for it.
+    WrongKey,
+    /// One end does not accept the other's credentials or certificate for another reason.
     Authentication,
     /// Only one end uses TLS, or they cannot agree on how.
     Tls,
@@ -27,6 +29,7 @@ impl Rejection {
         let ConnectError::Handshake { source, .. } = error else { return None };
         match source {
             HandshakeError::Tls(TlsError::Socket(_)) => None,
+            HandshakeError::Refused(Refusal::SignatureDoesNotMatch) => Some(Self::WrongKey),
             HandshakeError::Tls(TlsError::NotTls | TlsError::Failed { .. })
             | HandshakeError::TlsUnexpected => Some(Self::Tls),
             HandshakeError::Tls(_)
@@ -34,7 +37,6 @@ impl Rejection {
             | HandshakeError::Refused(
                 Refusal::SignatureRequired
                 | Refusal::NotAuthenticated
-                | Refusal::SignatureDoesNotMatch
                 | Refusal::WrongClusterName { .. }
                 | Refusal::TlsRequired
                 | Refusal::OutdatedPeer
@@ -101,7 +103,7 @@ mod tests {
     fn a_rejection_is_known_by_its_type_whatever_the_address_says() {
         use Rejection::{Authentication, Tls};
         let table = [
-            (HandshakeError::Refused(Refusal::SignatureDoesNotMatch), Some(Authentication)),
+            (HandshakeError::Refused(Refusal::SignatureDoesNotMatch), Some(Rejection::WrongKey)),
             (HandshakeError::Refused(Refusal::SignatureRequired), Some(Authentication)),
             (HandshakeError::Refused(Refusal::NotAuthenticated), Some(Authentication)),
             (HandshakeError::Unproven, Some(Authentication)),

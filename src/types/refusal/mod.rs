@@ -21,6 +21,8 @@ pub use released::OUTDATED;
 use super::NodeId;
 use crate::advice::Dialect;
 
+const FORCE: &str = ", or give --force to proceed, which may stop the cluster";
+
 /// Why a request was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.message(Dialect::Chainfire))]
@@ -38,12 +40,16 @@ pub enum Refusal {
     NoLeader,
     /// The leader does not reach a majority.
     NoQuorum,
+    /// The leader lacks space, but may have been deposed, so another node may accept the write.
+    FullWithoutQuorum,
     /// The node has had no leader for too long to serve even a serializable read.
     Stale { seconds: u64 },
     /// A change of members would give a vote to a member that cannot use it.
     CannotVote { node: NodeId },
     /// A change of members would leave too few voters that work.
     LosesQuorum { alive: u64, voters: u64 },
+    /// A change of members would make the quorum depend on a member that writes no entries.
+    CannotWrite { node: NodeId },
 }
 
 impl Refusal {
@@ -63,6 +69,9 @@ impl Refusal {
             }
             Self::NoLeader => "no leader is known".to_owned(),
             Self::NoQuorum => "no quorum responded".to_owned(),
+            Self::FullWithoutQuorum => {
+                "this node is low on disk space and reaches no quorum".to_owned()
+            }
             Self::Stale { seconds } => format!(
                 "this node has had no leader for {seconds} s, so its data may be stale; use another \
                  node, or allow stale reads with --stale-reads"
@@ -75,7 +84,12 @@ impl Refusal {
                 "the cluster would lose quorum: {alive} of {voters} voters reachable, {} required; \
                  start the other voters first{}",
                 voters / 2 + 1,
-                if_native(", or give --force to proceed, which may stop the cluster")
+                if_native(FORCE)
+            ),
+            Self::CannotWrite { node } => format!(
+                "the cluster would lose quorum: it would need member {node}, which responds but does \
+                 not write new entries, or has no space for them; see 'chainfire doctor'{}",
+                if_native(FORCE)
             ),
         }
     }

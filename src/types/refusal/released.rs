@@ -13,12 +13,15 @@ impl From<Refusal> for RequestError {
         let reason = refusal.to_string();
         match refusal {
             Refusal::ReadOnly | Refusal::Repeated => refusal.in_apply().into(),
-            Refusal::Outdated | Refusal::NoLeader | Refusal::NoQuorum | Refusal::Stale { .. } => {
-                Self::Unavailable { reason }
-            }
-            Refusal::Importing | Refusal::CannotVote { .. } | Refusal::LosesQuorum { .. } => {
-                Self::Refused { reason }
-            }
+            Refusal::Outdated
+            | Refusal::NoLeader
+            | Refusal::NoQuorum
+            | Refusal::FullWithoutQuorum
+            | Refusal::Stale { .. } => Self::Unavailable { reason },
+            Refusal::Importing
+            | Refusal::CannotVote { .. }
+            | Refusal::CannotWrite { .. }
+            | Refusal::LosesQuorum { .. } => Self::Refused { reason },
         }
     }
 }
@@ -73,7 +76,7 @@ impl Refusal {
     /// Returns the refusal with exactly this message. A key or a name that another message quotes
     /// can therefore never pass for one.
     pub fn of_reason(reason: &str) -> Option<Self> {
-        let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
+        let mut numbers = reason.split([' ', ',']).filter_map(|word| word.parse().ok());
         let [first, second] = [(); 2].map(|()| numbers.next().unwrap_or(0));
         let candidates = [
             Self::ReadOnly,
@@ -82,9 +85,11 @@ impl Refusal {
             Self::Outdated,
             Self::NoLeader,
             Self::NoQuorum,
+            Self::FullWithoutQuorum,
             Self::Stale { seconds: first },
             Self::CannotVote { node: first },
             Self::LosesQuorum { alive: first, voters: second },
+            Self::CannotWrite { node: first },
         ];
         candidates.into_iter().find(|candidate| candidate.to_string() == reason)
     }
@@ -128,6 +133,10 @@ mod tests {
             ),
             (Refusal::NoLeader, unavailable("no leader is known")),
             (Refusal::NoQuorum, unavailable("no quorum responded")),
+            (
+                Refusal::FullWithoutQuorum,
+                unavailable("this node is low on disk space and reaches no quorum"),
+            ),
             (
                 Refusal::Stale { seconds: 61 },
                 unavailable(

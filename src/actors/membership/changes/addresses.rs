@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use tokio::time::Instant;
 
-use super::rules::Refusal;
+use super::rules::RuleError;
 use super::voters::{change, member, refused, stable_view};
 use crate::actors::membership::context::MembershipContext;
 use crate::actors::raft::MembershipChange;
@@ -38,7 +38,7 @@ pub async fn update_addresses(
     let client_addr = client_addr.unwrap_or_else(|| known.client_addr.clone());
     let peer_addr = peer_addr.unwrap_or_else(|| known.peer_addr.clone());
     if client_addr.is_empty() && known.role == MemberRole::Joining {
-        return Err(Refusal::Joining(node_id).into());
+        return Err(RuleError::Joining(node_id).into());
     }
     if client_addr.is_empty() {
         return Err(refused(format!(
@@ -72,7 +72,7 @@ async fn check_move(
         Some(Member { id, name, .. }) if !is_joining => Err(refused(format!(
             "member {id} ({name}) is already at {to}; choose another address, or move it first"
         ))),
-        _ => Err(Refusal::Joining(moving.id).into()),
+        _ => Err(RuleError::Joining(moving.id).into()),
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::types::NodeId;
+use crate::types::{NodeId, Refusal};
 
 /// A change requested by an operator.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Roles {
 
 /// The reason for rejecting a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum RuleError {
     #[error("node {0} is joining; wait for it, or cancel it with 'chainfire member cancel {0}'")]
     Joining(NodeId),
     #[error("member {0} is being removed; choose another")]
@@ -51,24 +51,10 @@ pub(super) enum Refusal {
     NotAVoter(NodeId),
     #[error("member {0} is unreachable or untrusted, or cannot write; see 'chainfire doctor'")]
     CannotLead(NodeId),
-    #[error(
-        "member {0} is unreachable or untrusted, so it could not vote; start it first, or give \
-         --force"
-    )]
-    CannotVote(NodeId),
     #[error("no voter would be left; a cluster needs at least one")]
     NoVoter,
-    #[error(
-        "the cluster would lose quorum: {alive} of {voters} voters reachable, {needed} required; \
-         start the other voters first, or give --force to proceed, which may stop the cluster"
-    )]
-    NoQuorum { voters: usize, needed: usize, alive: usize },
-    #[error(
-        "the cluster would lose quorum: it would need member {0}, which responds but does not write \
-         new entries, or has no space for them; see 'chainfire doctor', or give --force to \
-         proceed, which may stop the cluster"
-    )]
-    CannotWrite(NodeId),
+    #[error(transparent)]
+    UnlessForced(#[from] Refusal),
     #[error(
         "node {node} is too small for the data: its disk and its quota allow {limit_bytes} bytes, \
          and the store uses {used_bytes}; give it more space, or delete keys and compact"
@@ -78,28 +64,28 @@ pub(super) enum Refusal {
 
 /// Checks the roles of the members in a change, and returns the resulting voters. A change that has
 /// already been made leaves the voters unchanged, so it can be retried.
-pub(super) fn voters_after(change: Change, roles: &Roles) -> Result<BTreeSet<NodeId>, Refusal> {
+pub(super) fn voters_after(change: Change, roles: &Roles) -> Result<BTreeSet<NodeId>, RuleError> {
     let (loses, gains) = match change {
         Change::Promote(node) | Change::Lead(node) => (None, Some(node)),
         Change::Demote(node) | Change::Remove(node) => (Some(node), None),
         Change::Replace { old, new } => (Some(old), Some(new)),
     };
     if let Some(node) = loses.into_iter().chain(gains).find(|it| roles.joining.contains(it)) {
-        return Err(Refusal::Joining(node));
+        return Err(RuleError::Joining(node));
     }
     if let Some(node) = gains.filter(|node| roles.leaving.contains(node)) {
-        return Err(Refusal::Leaving(node));
+        return Err(RuleError::Leaving(node));
     }
     let votes = |node| roles.voters.contains(&node);
     match change {
-        Change::Lead(node) if !votes(node) => return Err(Refusal::NotAVoter(node)),
+        Change::Lead(node) if !votes(node) => return Err(RuleError::NotAVoter(node)),
         Change::Replace { old, new } => match (votes(old), votes(new)) {
-            _ if old == new => return Err(Refusal::Itself),
+            _ if old == new => return Err(RuleError::Itself),
             (true, false) => {}
             (false, true) if roles.leaving.contains(&old) => {}
-            (false, true) => return Err(Refusal::Reversed { old, new }),
-            (true, true) => return Err(Refusal::BothVote { old, new }),
-            (false, false) => return Err(Refusal::NeitherVotes { old, new }),
+            (false, true) => return Err(RuleError::Reversed { old, new }),
+            (true, true) => return Err(RuleError::BothVote { old, new }),
+            (false, false) => return Err(RuleError::NeitherVotes { old, new }),
         },
         _ => {}
     }
@@ -113,19 +99,21 @@ pub(super) fn check_quorum(
     roles: &Roles,
     alive: &BTreeSet<NodeId>,
     force: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), RuleError> {
     for voters in [voters, &(voters - &roles.leaving)] {
         if voters.is_empty() {
-            return Err(Refusal::NoVoter);
+            return Err(RuleError::NoVoter);
         }
         let needed = voters.len() / 2 + 1;
         let alive = voters.intersection(alive).count();
         if alive < needed && !force {
-            return Err(Refusal::NoQuorum { voters: voters.len(), needed, alive });
+            return Err(
+                Refusal::LosesQuorum { alive: alive as u64, voters: voters.len() as u64 }.into()
+            );
         }
     }
     match voters.difference(&roles.voters).find(|node| !alive.contains(node)) {
-        Some(node) if !force => Err(Refusal::CannotVote(*node)),
+        Some(node) if !force => Err(Refusal::CannotVote { node: *node }.into()),
         _ => Ok(()),
     }
 }
@@ -147,25 +135,25 @@ mod tests {
         for (change, expected) in [
             (Promote(4), Ok(&[1, 2, 3, 4][..])),
             (Promote(1), Ok(&[1, 2, 3])),
-            (Promote(6), Err(Refusal::Joining(6))),
-            (Promote(7), Err(Refusal::Leaving(7))),
+            (Promote(6), Err(RuleError::Joining(6))),
+            (Promote(7), Err(RuleError::Leaving(7))),
             (Demote(1), Ok(&[2, 3])),
             (Demote(4), Ok(&[1, 2, 3])),
-            (Demote(6), Err(Refusal::Joining(6))),
+            (Demote(6), Err(RuleError::Joining(6))),
             (Remove(3), Ok(&[1, 2])),
             (Remove(7), Ok(&[1, 2, 3])),
-            (Remove(6), Err(Refusal::Joining(6))),
+            (Remove(6), Err(RuleError::Joining(6))),
             (Lead(2), Ok(&[1, 2, 3])),
-            (Lead(4), Err(Refusal::NotAVoter(4))),
+            (Lead(4), Err(RuleError::NotAVoter(4))),
             (replace(3, 4), Ok(&[1, 2, 4])),
             (replace(7, 3), Ok(&[1, 2, 3])),
-            (replace(4, 3), Err(Refusal::Reversed { old: 4, new: 3 })),
-            (replace(2, 3), Err(Refusal::BothVote { old: 2, new: 3 })),
-            (replace(4, 5), Err(Refusal::NeitherVotes { old: 4, new: 5 })),
-            (replace(3, 3), Err(Refusal::Itself)),
-            (replace(3, 6), Err(Refusal::Joining(6))),
-            (replace(6, 3), Err(Refusal::Joining(6))),
-            (replace(3, 7), Err(Refusal::Leaving(7))),
+            (replace(4, 3), Err(RuleError::Reversed { old: 4, new: 3 })),
+            (replace(2, 3), Err(RuleError::BothVote { old: 2, new: 3 })),
+            (replace(4, 5), Err(RuleError::NeitherVotes { old: 4, new: 5 })),
+            (replace(3, 3), Err(RuleError::Itself)),
+            (replace(3, 6), Err(RuleError::Joining(6))),
+            (replace(6, 3), Err(RuleError::Joining(6))),
+            (replace(3, 7), Err(RuleError::Leaving(7))),
         ] {
             assert_eq!(voters_after(change, &roles), expected.map(set), "{change:?}");
         }
@@ -198,7 +186,7 @@ mod tests {
         }
         for (voters, leaving) in [(set(&[]), set(&[])), (set(&[1]), set(&[1]))] {
             let checked = check_quorum(&voters, &roles(leaving), &set(&[1]), true);
-            assert_eq!(checked, Err(Refusal::NoVoter));
+            assert_eq!(checked, Err(RuleError::NoVoter));
         }
     }
 }

@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::probe;
-use super::rules::{self, Change, Refusal, Roles};
+use super::rules::{self, Change, Roles, RuleError};
 use crate::actors::membership::context::{
     CHANGE_TIMEOUT, LAG_MAX, MembershipContext, has_caught_up,
 };
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
-use crate::types::{NodeId, RequestError};
+use crate::types::{NodeId, Refusal, RequestError};
 
 /// Looks up a member by ID or by name.
 pub(super) fn member(context: &MembershipContext, name: &str) -> Result<NodeId, RequestError> {
@@ -50,7 +50,7 @@ pub(super) async fn check(
     }
     if let Change::Lead(node) = change {
         if first_to_write(context, &[node]).await?.is_none() {
-            return Err(Refusal::CannotLead(node).into());
+            return Err(RuleError::CannotLead(node).into());
         }
         check_caught_up(&view, node)?;
     } else if voters != roles.voters {
@@ -68,9 +68,12 @@ pub(super) fn roles(context: &MembershipContext, view: &MembershipView) -> Roles
     }
 }
 
-impl From<Refusal> for RequestError {
-    fn from(refusal: Refusal) -> Self {
-        refused(refusal.to_string())
+impl From<RuleError> for RequestError {
+    fn from(error: RuleError) -> Self {
+        match error {
+            RuleError::UnlessForced(refusal) => refusal.into(),
+            other => refused(other.to_string()),
+        }
     }
 }
 
@@ -119,7 +122,7 @@ pub async fn check_quorum(
     let writing = probe::acknowledging(context, &with_space, |it| check(it).is_ok()).await?;
     // A new voter is named first, because the change is refused unless that one writes.
     match responding.difference(&writing).min_by_key(|node| roles.voters.contains(node)) {
-        Some(node) if check(&writing).is_err() => Err(Refusal::CannotWrite(*node).into()),
+        Some(node) if check(&writing).is_err() => Err(Refusal::CannotWrite { node: *node }.into()),
         _ => Ok(()),
     }
 }
@@ -130,7 +133,7 @@ pub async fn check_size(context: &MembershipContext, node: NodeId) -> Result<(),
     match limit_bytes.filter(|limit| *limit < context.raft.limit_required()) {
         Some(limit_bytes) => {
             let used_bytes = context.raft.space().used_bytes;
-            Err(Refusal::TooSmall { node, limit_bytes, used_bytes }.into())
+            Err(RuleError::TooSmall { node, limit_bytes, used_bytes }.into())
         }
         None => Ok(()),
     }

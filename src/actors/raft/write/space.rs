@@ -15,7 +15,7 @@ use crate::storage::budget::{self, is_near};
 use crate::sync::Mutex;
 use crate::types::etcd_records::Alarm;
 use crate::types::space::{MissingSpace, SpaceCause, SpaceLimit, SpaceReport, SpaceReports};
-use crate::types::{LogOperation, NodeId, RequestError, SpaceUse};
+use crate::types::{LogOperation, NodeId, Refusal, RequestError, SpaceUse};
 
 /// How often a node measures its space.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
@@ -245,8 +245,7 @@ impl Writes {
             {
                 // The rejection is final, so it must not come from a deposed leader.
                 if !self.members.view().leads_a_quorum() {
-                    let reason = "this node is low on disk space and reaches no quorum".to_owned();
-                    return Err(RequestError::Unavailable { reason });
+                    return Err(Refusal::FullWithoutQuorum.into());
                 }
                 if !std::mem::replace(&mut self.limits.0.lock().is_logged, true) {
                     tracing::warn!(used_bytes, "refusing writes that add data: {limit}");

@@ -52,3 +52,67 @@ pub fn advice(error: &object_store::Error) -> Option<&'static str> {
 pub(super) fn cause<E: Error + 'static>(error: &object_store::Error) -> Option<&E> {
     iter::successors(error.source(), |&it| it.source()).find_map(|it| it.downcast_ref())
 }
+
+#[cfg(test)]
+mod tests {
+    use object_store::aws::AmazonS3Builder;
+    use object_store::client::{
+        HttpClient, HttpConnector, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    };
+    use object_store::{ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+
+    use super::*;
+
+    /// Answers every request with a status and an error code, or is unreachable.
+    #[derive(Clone, Copy, Debug)]
+    struct Server(Option<(u16, &'static str)>);
+
+    impl HttpConnector for Server {
+        fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+            Ok(HttpClient::new(*self))
+        }
+    }
+
+    #[async_trait::async_trait]
+    impl HttpService for Server {
+        async fn call(&self, _: HttpRequest) -> Result<HttpResponse, HttpError> {
+            let (status, code) = self
+                .0
+                .ok_or(HttpError::new(HttpErrorKind::Connect, std::io::Error::other("down")))?;
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            Ok(http::Response::builder().status(status).body(body.into()).unwrap())
+        }
+    }
+
+    #[tokio::test]
+    async fn advice_follows_the_response_and_not_the_name_of_the_bucket() {
+        for (response, expected) in [
+            (None, "cannot be reached"),
+            (Some((403, "InvalidObjectState")), "cold storage"),
+            (Some((400, "KMS.DisabledException")), "KMS key"),
+            (Some((404, "NoSuchBucket")), "does not exist"),
+            (Some((403, "RequestTimeTooSkewed")), "clock"),
+            (Some((403, "AccessDenied")), "credentials"),
+            (Some((400, "AuthorizationHeaderMalformed")), "AWS_REGION"),
+            (Some((301, "PermanentRedirect")), "AWS_REGION"),
+            (Some((500, "InternalError")), "no advice"),
+        ] {
+            let store = AmazonS3Builder::new()
+                .with_endpoint("https://s3.test")
+                .with_bucket_name("redirect")
+                .with_access_key_id("id")
+                .with_secret_access_key("secret")
+                .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+                .with_http_connector(Server(response))
+                .build()
+                .unwrap();
+            for error in [
+                store.get(&"a".into()).await.unwrap_err(),
+                store.put(&"a".into(), "b".into()).await.unwrap_err(),
+                store.list_with_delimiter(None).await.unwrap_err(),
+            ] {
+                assert!(advice(&error).unwrap_or("no advice").contains(expected), "{error}");
+            }
+        }
+    }
+}
