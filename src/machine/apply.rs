@@ -3,17 +3,16 @@
 //!
 //! Apply never fails because of the content of a request. A refusal is a response and is recorded
 //! like any other, so that a retry is refused in the same way. Apply fails only when the state
-//! cannot be read. The one response that is not recorded is [`OUTDATED`].
+//! cannot be read. The one response that is not recorded is [`Refusal::Outdated`].
 //!
 //! These are the rules of the newest command format. [`legacy`] has those of the earlier ones.
 
 use std::sync::Arc;
 
 use crate::types::access::AccessOperation;
-use crate::types::conditions::READ_ONLY;
-use crate::types::import::{IN_PROGRESS, is_held_back};
+use crate::types::import::is_held_back;
 use crate::types::{
-    Command, LogCommand, LogOperation, Operation, OperationError, OperationResponse,
+    Command, LogCommand, LogOperation, Operation, OperationError, OperationResponse, Refusal,
 };
 
 use super::access;
@@ -22,7 +21,7 @@ use super::compact::compact;
 use super::conclusion::Conclusion;
 use super::delete_range::delete_range;
 use super::draft::Draft;
-use super::failure::{OUTDATED, settle_command};
+use super::failure::settle_command;
 use super::finder::Finder;
 use super::import;
 use super::invariants;
@@ -123,11 +122,16 @@ pub fn apply_logged<V: StateView>(
             && !matches!(logged, LogOperation::Prepared(parts) if parts.1.refusal.is_some())
             && command.operation.base().is_some_and(|operation| needs_preparing(operation, format))
     };
+    let is_outdated = |refusal: &OperationError| {
+        Refusal::of_apply(refusal) == Some(Refusal::Outdated)
+            || *refusal == OperationError::TooManyKeysVisited { max: limits.visits_max(rules) }
+    };
     let (response, mut changes) = match executed {
-        Err(OperationError::TooManyKeysVisited { max })
-            if (max == 0 || max == limits.visits_max(rules)) && was_prepared() =>
-        {
-            return Ok(Applied { response: Err(OUTDATED), changes: Vec::new() });
+        Err(refusal) if is_outdated(&refusal) && was_prepared() => {
+            return Ok(Applied {
+                response: Err(Refusal::Outdated.in_apply()),
+                changes: Vec::new(),
+            });
         }
         Ok((response, changes)) => (Ok(response), changes),
         Err(refusal) => (Err(refusal), Vec::new()),
@@ -153,7 +157,7 @@ fn execute<V: StateView>(
     rules: RequestRules,
 ) -> Result<Executed, V::Error> {
     if changes_data(command) && view.node_registry().etcd.is_read_only {
-        return Ok(Err(OperationError::PermissionDenied { reason: READ_ONLY.to_owned() }));
+        return Ok(Err(Refusal::ReadOnly.in_apply()));
     }
     match &command.operation {
         LogOperation::Base(operation) => {
@@ -207,7 +211,7 @@ fn execute_base<V: StateView>(
     rules: RequestRules,
 ) -> Result<Executed, V::Error> {
     if is_held_back(operation) && view.access().is_importing() {
-        return Ok(Err(OperationError::PermissionDenied { reason: IN_PROGRESS.to_owned() }));
+        return Ok(Err(Refusal::Importing.in_apply()));
     }
     if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
         return Ok(Err(refusal));

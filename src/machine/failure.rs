@@ -8,12 +8,7 @@
 //! Inside the machine, all three propagate through `?` as one [`Failure`]. At the machine's
 //! boundary, [`settle`] separates them again.
 
-use crate::types::OperationError;
-
-/// The response to a command whose [preparation](super::prepare()) no longer fits the state. The
-/// command changes nothing, and this response is not recorded, so the leader prepares the same request
-/// again. No client receives it.
-pub const OUTDATED: OperationError = OperationError::TooManyKeysVisited { max: 0 };
+use crate::types::{OperationError, Refusal};
 
 /// Why an evaluation ended without a result.
 #[derive(Debug)]
@@ -32,6 +27,12 @@ pub(super) type Outcome<T, E> = Result<T, Failure<E>>;
 impl<E> From<OperationError> for Failure<E> {
     fn from(refusal: OperationError) -> Self {
         Self::Refused(refusal)
+    }
+}
+
+impl<E> From<Refusal> for Failure<E> {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal.in_apply())
     }
 }
 

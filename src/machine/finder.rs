@@ -16,7 +16,7 @@ use super::budget::{Budget, pair, pair_bytes};
 use super::compare::{self, Checked};
 use super::delete_range::{delete_range, previous_pairs};
 use super::draft::Draft;
-use super::failure::{Failure, OUTDATED, Outcome};
+use super::failure::{Failure, Outcome};
 use super::query::{Answer, ChangedKeys, Filter, KEY_ORDER, Query, VISITS_PER_LOOKUP};
 use super::selection::{is_range, passes};
 use super::txn::{Ranges, txn};
@@ -25,7 +25,7 @@ use crate::types::findings::{Finding, Findings};
 use crate::types::limits::VISITS_PER_DELETED_KEY;
 use crate::types::{
     Compare, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Operation, OperationResponse,
-    RangeRequest, RangeResponse, RequestName, StagedDelete,
+    RangeRequest, RangeResponse, Refusal, RequestName, StagedDelete,
 };
 
 /// The size of the spare keys of all ranges together. Must be the same on every member.
@@ -85,7 +85,7 @@ impl<'a> Finder<'a> {
         Self { earlier: Some(earlier), ..Self::scanning(limits, limits.delete_keys_at_once_max) }
     }
 
-    /// Executes a valid operation. Refuses it as [`OUTDATED`] if it must be prepared again.
+    /// Executes a valid operation. Refuses it as [`Refusal::Outdated`] if it must be prepared again.
     pub(super) fn execute<V: StateView>(
         &mut self,
         view: &V,
@@ -119,11 +119,11 @@ impl<'a> Finder<'a> {
                     None => staged_delete::continue_delete(view, *revision, *keys, self.limits),
                 };
             }
-            _ => return Err(OUTDATED.into()),
+            _ => return Err(Refusal::Outdated.into()),
         };
         let is_full = view.staged_deletes().len() >= self.limits.deletes_staged_max;
         if is_full && draft.staged_ranges() > 0 {
-            return Err(OUTDATED.into());
+            return Err(Refusal::Outdated.into());
         }
         Ok((response, draft.into_changes()))
     }
@@ -160,7 +160,7 @@ impl<'a> Finder<'a> {
         let ends = vec![rest.key.clone(), rest.range_end.clone()];
         let part = Finding { count: 0, keys: ends, is_complete: false };
         if self.earlier.as_mut().is_some_and(|earlier| earlier.ranges.next() != Some(&part)) {
-            return Err(OUTDATED.into());
+            return Err(Refusal::Outdated.into());
         }
         self.findings.ranges.push(part);
         let step = length(keys.clamp(1, self.limits.delete_step_keys));
@@ -179,7 +179,7 @@ impl<'a> Finder<'a> {
     ) -> Outcome<Answer, V::Error> {
         let mut answer = match &mut self.earlier {
             None => query.scan(draft, visits)?,
-            Some(earlier) => earlier.update(draft, query, visits)?.ok_or(OUTDATED)?,
+            Some(earlier) => earlier.update(draft, query, visits)?.ok_or(Refusal::Outdated)?,
         };
         // A delete has no use for a part of its keys.
         let is_useful = answer.is_complete || query.needed > 0;

@@ -58,10 +58,10 @@ mod view;
 mod visits;
 mod wording;
 
+pub use crate::types::refusal::OUTDATED;
 pub use apply::{Applied, apply, apply_in, apply_logged, apply_within};
 pub(crate) use conflicts::{read_ranges, written_ranges};
 pub use event::events;
-pub use failure::OUTDATED;
 pub use folders::{FolderEntry, FolderRequest, FolderResponse, folder_within};
 pub use legacy::scans::scan_txn;
 pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, SignatureLimits};

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use super::{RequestRules, StoredResponse};
+use crate::types::refusal::REPEATED;
 use crate::types::{AccessError, OperationError, OperationResponse};
 
 /// Returns the form in which the response to a command of `format` is stored.
@@ -39,7 +40,7 @@ fn wording_of(response: &mut StoredResponse) -> Option<(&mut String, &'static st
             OperationError::InvalidMember { reason }
             | OperationError::PermissionDenied { reason }
             | OperationError::JoinRefused { reason },
-        ) => Some((reason, "the first attempt was refused; send a new request to see why")),
+        ) => Some((reason, REPEATED)),
         Err(OperationError::Access(AccessError::Invalid { what })) => {
             Some((what, "request; send a new one to see why"))
         }

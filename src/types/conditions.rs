@@ -6,10 +6,6 @@ use super::NodeId;
 use super::archive::ArchiveStatus;
 use super::space::{MissingSpace, SpaceLimit};
 
-/// Why a read-only cluster refuses a write.
-pub const READ_ONLY: &str =
-    "the cluster is read-only; 'chainfire read-only off' allows writes again";
-
 /// The state of the cluster that an operator may have to act on, as one member knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

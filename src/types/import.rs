@@ -14,10 +14,6 @@ pub const STEP_ITEMS_MAX: usize = 8_192;
 /// Maximum number of member IDs in a mark. Must be the same on every member.
 pub const SOURCE_MEMBERS_MAX: usize = 32;
 
-/// Why other requests are refused during an import.
-pub const IN_PROGRESS: &str = "an import from etcd is in progress or was interrupted; run \
-    'chainfire import' again to finish it, or 'chainfire import --abandon'";
-
 /// One step of an import, as the log stores it. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {

@@ -24,7 +24,8 @@ use super::global::GlobalOptions;
 use super::terminal::Terminal;
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
-use crate::types::import::{IN_PROGRESS, ImportRequest};
+use crate::types::import::ImportRequest;
+use crate::types::refusal::IMPORTING;
 
 /// The arguments of `doctor`.
 #[derive(Clone, Debug, Args)]
@@ -102,7 +103,7 @@ async fn unfinished_import(global: &GlobalOptions, survey: &Survey) -> Option<Fi
     status
         .mark?
         .is_importing
-        .then(|| Finding::failed("import", "the cluster serves no applications", IN_PROGRESS))
+        .then(|| Finding::failed("import", "the cluster serves no applications", IMPORTING))
 }
 
 fn show(

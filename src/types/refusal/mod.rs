@@ -21,6 +21,9 @@ pub use released::OUTDATED;
 use super::NodeId;
 use crate::advice::Dialect;
 
+pub(crate) const IMPORTING: &str = "an import from etcd is in progress or was interrupted; run \
+    'chainfire import' again to finish it, or 'chainfire import --abandon'";
+pub(crate) const REPEATED: &str = "the first attempt was refused; send a new request to see why";
 const FORCE: &str = ", or give --force to proceed, which may stop the cluster";
 
 /// Why a request was not applied.
@@ -58,11 +61,11 @@ impl Refusal {
         // etcd's clients cannot force a change.
         let if_native = |advice| if dialect == Dialect::Chainfire { advice } else { "" };
         match self {
-            Self::ReadOnly => super::conditions::READ_ONLY.to_owned(),
-            Self::Importing => super::import::IN_PROGRESS.to_owned(),
-            Self::Repeated => {
-                "the first attempt was refused; send a new request to see why".to_owned()
+            Self::ReadOnly => {
+                "the cluster is read-only; 'chainfire read-only off' allows writes again".to_owned()
             }
+            Self::Importing => IMPORTING.to_owned(),
+            Self::Repeated => REPEATED.to_owned(),
             Self::Outdated => {
                 "the write is waiting for other writes to its ranges, or for large deletes"
                     .to_owned()

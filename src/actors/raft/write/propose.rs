@@ -51,7 +51,7 @@ impl Writes {
                 Leadership::Remote { node_id, addr } => {
                     self.forward((node_id, addr), write, deadline).await
                 }
-                Leadership::Unknown => Attempt::NotAccepted("no leader is known".to_owned()),
+                Leadership::Unknown => Attempt::NotAccepted(Refusal::NoLeader.to_string()),
             };
             match attempt {
                 Attempt::Done(result) => {
