@@ -46,3 +46,21 @@ async fn rejected_requests_and_writes_are_audited_with_their_caller() {
     }
     assert!(!text.contains("value"), "values are not logged");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_write_to_a_read_only_cluster_is_audited_as_authorized() {
+    let server = Server::start().await;
+    let client = server.node.client().await.expect("connected");
+    client.cluster().set_read_only(true).await.expect("root may");
+    let response = server.call("PUT", "/v1/keys/k", "value").await;
+    assert_eq!(response.refusal(), (403, "AccessDenied".to_owned()), "the released error");
+    server.node.shutdown().await;
+
+    let read = |name| std::fs::read_to_string(server.directory.path().join(name));
+    assert_eq!(read("data/audit-refused.log").unwrap_or_default(), "");
+    let changes = read("data/audit.log").expect("written");
+    assert!(
+        changes.contains(r#""decision":"allowed","reason":"","outcome":"refused""#),
+        "{changes}"
+    );
+}

@@ -6,9 +6,11 @@
 //! must be added both here and in `src/lib.rs`.
 //!
 //! `module_order` checks the order of the submodules within a module, and `cycles` rejects import
-//! cycles between folders. `settings` checks that no setting is ignored.
+//! cycles between folders. `settings` checks that no setting is ignored, and `errors` that errors are
+//! types.
 
 mod cycles;
+mod errors;
 mod module_order;
 mod settings;
 mod source;

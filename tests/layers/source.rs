@@ -1,4 +1,4 @@
-//! A tokenizer for source files that skips comments and strings.
+//! A tokenizer for source files .
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,14 +8,23 @@ pub type Token = (usize, String);
 
 /// The identifiers and punctuation of a source text, each with its line.
 pub fn tokens(text: &str) -> Vec<Token> {
+    let mut tokens = lexemes(text);
+    tokens.retain(|(_, token)| {
+        token.starts_with(|it: char| it.is_alphabetic() || "_:{},*;$".contains(it))
+            && !is_raw_string(token)
+    });
+    tokens
+}
+
+/// Everything but comments and white space.
+pub fn lexemes(text: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut rest = text;
     let mut line = 1;
     while let Some(character) = rest.chars().next() {
         let length = token_length(rest, character);
         let (token, after) = rest.split_at(length);
-        let is_code = character.is_alphabetic() || "_:{},*;$".contains(character);
-        if is_code && !is_raw_string(token) {
+        if !(character.is_whitespace() || token.starts_with("//") || token.starts_with("/*")) {
             tokens.push((line, token.to_owned()));
         }
         line += token.matches('\n').count();
