@@ -53,7 +53,7 @@ impl Writes {
                 });
             }
             let written = async { deletes.wait_for(|it| it.open.is_empty()).await.is_ok() };
-            if timeout_at(self.engine.leader_wait_deadline(deadline), written).await != Ok(true) {
+            if timeout_at(self.engine.response_deadline(deadline), written).await != Ok(true) {
                 let reason = "the disk has no space for a second large delete yet".to_owned();
                 return Err(RequestError::Unavailable { reason });
             }
