@@ -69,17 +69,8 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
                 "run doctor again",
             )
         });
-        Some((
-            archive,
-            backups
-                .into_iter()
-                .chain(disk)
-                .chain(trust)
-                .chain(moves)
-                .chain(conditions)
-                .chain(incidents)
-                .chain(failure),
-        ))
+        let findings = backups.into_iter().chain(disk).chain(trust).chain(moves).chain(conditions);
+        Some((archive, findings.chain(incidents).chain(failure)))
     });
     let (archives, findings): (Vec<_>, Vec<_>) =
         join_all(checks).await.into_iter().flatten().unzip();
