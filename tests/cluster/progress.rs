@@ -75,13 +75,20 @@ async fn post(address: SocketAddr, path: &str, body: &str) -> String {
     response
 }
 
-/// Ten workers consume and refill a queue in batches. Meanwhile, a transaction on each member puts a
-/// key and reads the head of the queue `reads` times.
-async fn read_the_head_of_a_busy_queue(reads: usize) {
+/// Counts the log entries that made no revision. An outdated transaction is one.
+async fn fruitless_entries(cluster: &Cluster) -> u64 {
+    let status = eventually("a member responds", async || cluster.status_of(0).await).await;
+    status.applied_index - status.revision
+}
+
+/// Ten workers consume and refill a queue in batches. Meanwhile, `readers` transactions in turn
+/// put a key and read the head of the queue `reads` times.
+async fn read_the_head_of_a_busy_queue(readers: u64, reads: usize) {
     const LENGTH: u64 = 600;
     const BATCH: u64 = 40;
+    const OUTDATED_PER_READER_MAX: u64 = 8;
     let (cluster, proxies) = behind_proxies(Link::Open).await;
-    let (client, consumed, is_done) = (cluster.client(), Cell::new(0), Cell::new(false));
+    let (client, consumed, is_done) = (cluster.patient_client(), Cell::new(0), Cell::new(false));
     fill(&client, "queue/", LENGTH, 0).await;
     proxies.iter().for_each(|proxy| proxy.set(Link::Delayed(Duration::from_millis(100))));
     let work = async |_| {
@@ -95,11 +102,14 @@ async fn read_the_head_of_a_busy_queue(reads: usize) {
     let peek = async {
         eventually("the workers run", async || (consumed.get() > LENGTH).then_some(())).await;
         let head = RangeRequest { limit: 1, ..RangeRequest::new(KeyRange::prefix("queue/")) };
-        for member in 0..3 {
+        let before = fruitless_entries(&cluster).await;
+        for member in (0..3).cycle().take(readers as usize) {
             let mut steps = vec![TxnOperation::Range(head.clone()); reads];
             steps.push(Step::put("seen", "1"));
             let txn = cluster.client_of(member).txn(Txn::new().then(steps)).timeout(PATIENCE);
             let response = txn.await.expect("the reader is served");
+            let outdated = fruitless_entries(&cluster).await.saturating_sub(before);
+            assert!(outdated <= readers * OUTDATED_PER_READER_MAX, "{outdated} attempts in vain");
             let then =
                 client.prefix("queue/").limit(1).revision(response.revision).await.expect("read");
             for read in &response.responses[..reads] {
@@ -110,20 +120,20 @@ async fn read_the_head_of_a_busy_queue(reads: usize) {
         is_done.set(true);
     };
     tokio::join!(join_all((0..10).map(work)), peek);
-    assert_eq!(client.get("seen").await.expect("read").expect("it exists").version, 3);
+    assert_eq!(client.get("seen").await.expect("read").expect("it exists").version, readers);
     cluster.wait_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_short_transaction_is_served_beside_batch_consumers() {
-    read_the_head_of_a_busy_queue(7).await;
+    read_the_head_of_a_busy_queue(6, 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_transaction_that_is_too_long_for_apply_is_served_beside_batch_consumers() {
-    read_the_head_of_a_busy_queue(40).await;
+    read_the_head_of_a_busy_queue(2, 40).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

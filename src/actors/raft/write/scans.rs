@@ -103,12 +103,15 @@ impl Writes {
             let view = state.view()?;
             counted(&view, machine::prepare(format, &view, &request, &limits, effort)?)
         };
+        // Only the long scan ends at `give_up`. The other reads are bounded and a retry cannot resume
+        // them, so the attempt must time out instead. The client then allows the next one more time.
+        let unreadable = |error: StorageError| self.engine.unreadable(&error);
         let prepared = match operation {
             // The keys of a lease are in memory.
             Operation::RevokeLease { .. } | Operation::ExpireLease { .. } => {
-                quick().map_err(|error| self.engine.unreadable(&error))?
+                quick().map_err(unreadable)?
             }
-            _ => self.read_until(give_up, blocking(quick)).await?,
+            _ => blocking(quick).await.map_err(unreadable)?,
         };
         if prepared.is_some() {
             return Ok(prepared);
@@ -125,7 +128,7 @@ impl Writes {
             let view = state.view()?;
             counted(&view, machine::refresh(&view, scanned, &limits)?)
         });
-        let refreshed = self.read_until(give_up, refreshed).await?;
+        let refreshed = refreshed.await.map_err(unreadable)?;
         self.scans.finished.lock().retain(|(scanned, ..)| scanned != operation);
         Ok(refreshed)
     }
