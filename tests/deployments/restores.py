@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from tests.harness.checks import expect, expect_equal
+from tests.harness.process import run
 from tests.harness.waiting import TIMEOUT_S
 
 
@@ -52,3 +53,17 @@ def restore_flags(cluster):
     backup.write_bytes(backup.read_bytes()[:-32] + bytes(32))
     result = restore(a, *new, "--skip-hash-check")
     expect(result.returncode == 1 and not a.data.exists(), result)
+
+
+def default_names(cluster):
+    """A member is listed by its --name as soon as it is ready, whatever name and peer URL etcdutl gave it."""
+    (a,) = cluster.add("a")
+    cluster.start()
+    a.ctl("snapshot", "save", "backup")
+    for port in (2380, 2390):
+        a.server.stop()
+        shutil.rmtree(a.data)
+        run("etcdutl", "snapshot", "restore", "backup", "--data-dir", a.data)
+        a.listen_for_peers("http", port)
+        cluster.start()
+        expect_equal(list(a.listed()), ["a"], f"the names with peer port {port}")
