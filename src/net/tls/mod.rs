@@ -11,14 +11,14 @@
 //! `TlsServer` and [`TlsClient`] hold the configuration for the next handshake. A reload replaces
 //! it completely or, if a file is invalid, not at all. Open connections stay open.
 
+#[cfg(feature = "etcd")]
+mod algorithms;
 mod client;
 mod files;
 #[cfg(all(fuzzing, feature = "server"))]
 pub mod fuzzing;
 #[cfg(feature = "server")]
 mod names;
-#[cfg(feature = "etcd")]
-mod p521;
 #[cfg(feature = "server")]
 mod presented;
 #[cfg(feature = "server")]
@@ -62,8 +62,16 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
 
 /// The algorithms that are supported, for error messages.
-const ALGORITHMS: &str = "keys must be RSA of 2,048 bits or more, Ed25519, P-256, P-384 or (with \
-    the feature etcd) P-521, and signatures must not use SHA-1";
+const ALGORITHMS: &str = match cfg!(feature = "etcd") {
+    true => {
+        "keys must be RSA of 2,048 to 8,192 bits, Ed25519, P-256, P-384 or P-521, and \
+        signatures must use SHA-256, SHA-384 or SHA-512"
+    }
+    false => {
+        "without the feature etcd, keys must be RSA of 2,048, 3,072 or 4,096 bits, Ed25519, \
+        P-256 or P-384, and signatures must use SHA-256 or SHA-384"
+    }
+};
 
 /// Builds one configuration for each set of [`VERSIONS`].
 fn for_versions<T>(
@@ -75,7 +83,7 @@ fn for_versions<T>(
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     let provider = rustls::crypto::ring::default_provider();
     #[cfg(feature = "etcd")]
-    let provider = p521::add_to(provider);
+    let provider = algorithms::add_to(provider);
     Arc::new(provider)
 }
 
