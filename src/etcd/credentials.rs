@@ -96,6 +96,12 @@ impl Api {
         self.user(credentials, *remote).map(drop).inspect_err(|it| self.note_refusal(*remote, it))
     }
 
+    /// Refuses a JWT that has ended while its call waited for a lock or for leadership, as etcd does.
+    pub(super) fn reauthenticate_jwt(&self, context: &Context) -> Result<(), Failure> {
+        let is_jwt = context.user().is_some_and(|user| user.access_key_id == JWT_ID);
+        if is_jwt { self.reauthenticate(context) } else { Ok(()) }
+    }
+
     /// Refuses a JWT that is older than the users and roles, if using these leases needs a
     /// permission. As in etcd, an administrator needs none, and neither does a lease without keys.
     pub(super) fn check_jwt_for_leases(

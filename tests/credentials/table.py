@@ -92,7 +92,9 @@ class Calls:
         for key in self.locks:
             self.root("kv/deleterange", key=key)
         wrong = [name for name, is_served in requests.items() if is_served != serves_requests]
-        return wrong + [f"running {name}" for name, call in self.running.items() if call.is_served() != continues]
+        waits = ("Lock", "Campaign") if isinstance(self.holder, holders.Jwt) else ()
+        expected = {name: serves_requests if name.endswith(waits) else continues for name in self.running}
+        return wrong + [f"running {name}" for name, call in self.running.items() if call.is_served() != expected[name]]
 
     def close(self):
         for call in (*self.unsent.values(), *self.running.values()):

@@ -135,6 +135,7 @@ impl Candidate {
             let Some(before) = before else { break };
             self.wait_for_delete(before.key, seen_at).await?;
         }
+        self.api.reauthenticate_jwt(&self.context)?;
         let own = self.read(RangeRequest::new(KeyRange::single(self.key.clone()))).await?;
         let exists = own.kvs.first().is_some_and(|pair| pair.create_revision == self.revision);
         self.keeps_key = true;
