@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::encoded::EncodedEvents;
 use super::outbox::{Outbox, StreamClosed};
@@ -35,8 +35,8 @@ const FRAGMENT_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 /// The longest idle time before checking whether a progress notification is due.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// How long a new watch waits for an election before it starts at this node's own revision.
-const ELECTION_WAIT: Duration = Duration::from_secs(3);
+/// The pause between two attempts to create a watch while there is no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How many requests are read at a time, if they have arrived.
 const REQUESTS_AT_ONCE_MAX: usize = 256;
@@ -252,23 +252,20 @@ impl WatchStream {
             wants_progress: create.progress_notify,
             last_sent: Instant::now(),
         };
-        let deadline = Instant::now() + self.timeout;
+        let (service, timeout) = (Arc::clone(&self.api.service), self.timeout);
         let is_confirmed = Arc::clone(&self.is_confirmed);
-        let service = Arc::clone(&self.api.service);
+        // An error would also end the stream's other watches, which must survive the loss of quorum.
         let waits_for_leader = !self.context.resumes_watches && !self.context.needs_leader;
         Ok(Some(Box::pin(async move {
-            let create =
-                |until| watcher.create_together(vec![request.clone()], &is_confirmed, until);
-            if waits_for_leader {
-                let created = create(deadline.min(Instant::now() + ELECTION_WAIT)).await;
-                if created.is_ok() {
+            loop {
+                let (had_leader, deadline) = (service.has_leader(), Instant::now() + timeout);
+                let created =
+                    watcher.create_together(vec![request.clone()], &is_confirmed, deadline).await;
+                if created.is_ok() || !waits_for_leader || had_leader && service.has_leader() {
                     return Completed::Created(state, id, created);
                 }
-                // As in etcd, the watch may then start too early, which loses no event.
-                is_confirmed.store(!service.has_leader(), Ordering::Relaxed);
+                sleep(RETRY_INTERVAL).await;
             }
-            let created = create(deadline).await;
-            Completed::Created(state, id, created)
         })))
     }
 

@@ -240,6 +240,12 @@ INTENDED = [
         Case(ENVELOPE + "Put without a leader", CODE, "4|504", "14|503"),
     ),
     Intended(
+        "a member without a leader creates a watch that has no start revision",
+        "the watch is created when there is a leader again",
+        "The member may lag, and would send old changes as new ones",
+        Case("Watch without a leader has responded", "", "True", "False"),
+    ),
+    Intended(
         "a member without a leader sends a snapshot of its own state",
         "`no leader`; stop the member and use `chainfire snapshot save --from-data-dir`",
         "A backup that succeeds has every acknowledged write",

@@ -20,6 +20,10 @@ def follows(member, other):
     return "leader" in status and not leads
 
 
+def restart(member):
+    member.start(member.process.args, variables=TRUSTED)
+
+
 @contextlib.contextmanager
 def running(command, flags, count, second_url=None):
     """Yields healthy members. The first is a follower unless it is alone, and also listens at `second_url`.

@@ -4,10 +4,12 @@ The other scenarios compare the contents of the messages.
 """
 
 import itertools
+import select
 
 from tests.etcd.differential.grpc_client import METHODS, prefix
 from tests.etcd.differential.transports import BIDIRECTIONAL, PATHS, TRANSPORTS
 from tests.etcd.differential.watcher import Watcher
+from tests.etcd.lib.members import restart
 from tests.harness.ports import Port
 from tests.harness.waiting import wait_for
 
@@ -267,10 +269,18 @@ def no_leader(client):
     for recorder in requiring:
         for method in recorder.methods:
             recorder.call(method, "that requires a leader", hasleader="true")
+    watches = [it.open("Watch") for it in recorders]
     # These wait for a leader, or need none.
-    patient = ("Range", "Put", "Watch", "LeaseKeepAlive", "LeaseTimeToLive", "Status", "MemberList", "Snapshot")
+    patient = ("Range", "Put", "LeaseKeepAlive", "LeaseTimeToLive", "Status", "MemberList", "Snapshot")
     for recorder, call in [(it, it.open(method)) for it in recorders for method in patient]:
         recorder.read(call, "without a leader", 1 if call.method in ENDLESS else None)
+    for recorder in recorders:
+        recorder.call("Watch", "from a revision, without a leader", {"create": KEYS | {"start_revision": 2}})
+    client.note("Watch without a leader has responded", bool(select.select([watches[1].socket], [], [], 0)[0]))
+    for member in client.others:
+        restart(member)
+    for recorder, watch in zip(recorders, watches, strict=True):
+        recorder.read(watch, "that was requested without a leader", 1)
 
 
 def idle_websockets(client):
