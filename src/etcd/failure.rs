@@ -246,6 +246,7 @@ impl From<Refusal> for Failure {
             Refusal::ReadOnly
             | Refusal::Importing
             | Refusal::Repeated
+            | Refusal::AmbiguousTime { .. }
             | Refusal::CannotVote { .. }
             | Refusal::CannotWrite { .. }
             | Refusal::LosesQuorum { .. } => {

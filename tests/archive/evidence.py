@@ -2,7 +2,6 @@
 
 import json
 import os
-import random
 import re
 import shutil
 import signal
@@ -14,7 +13,7 @@ from tests.archive import s3
 from tests.archive.archived import KEY, pairs_of, revision_of
 from tests.archive.scenarios import now
 from tests.harness import ROOT
-from tests.harness.checks import CheckError, expect, expect_equal, refused
+from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.cluster import Member
 from tests.harness.process import run
 from tests.harness.threads import in_parallel
@@ -183,79 +182,156 @@ def retention_by_no_clock(cluster):
     cluster.expect_restorable()
 
 
-class Search:
-    """Each public method is a fault, with writes around it."""
-
-    def __init__(self, cluster, seed):
-        self.cluster, self.chance, self.moments = cluster, random.Random(seed), []
-
-    def _write(self):
-        for _ in range(self.chance.randint(1, 2)):
-            member = self.chance.choice(self.cluster.members)
-            put(member, b"k/%d" % self.chance.randrange(8))
-            time.sleep(self.chance.choice((0.002, 0.3)))
-            self.moments.append((directory_of(member), now(), wait_for("a read", lambda it=member: pairs_of(client_of(it)))))
-            time.sleep(self.chance.choice((0, 0.3)))
-
-    def _restart(self, member):
-        self.cluster.replace(member, stop=self.chance.choice((signal.SIGKILL, signal.SIGTERM))).wait_logged()
-        wait_for("its archive", lambda: directory_of(member))
-
-    def new_leader(self):
-        self._restart(self.cluster.leader())
-
-    def outage(self):
-        self.cluster.proxy.fault = lambda: "away"
-        for member in self.chance.sample(self.cluster.members, 3):
-            self._write()
-            self._restart(member)
-        self.cluster.proxy.fault = lambda: None
-
-    def clock_jump(self):
-        set_clock(leader := self.cluster.leader(), self.chance.choice((-200, 200)))
-        self._write()
-        set_clock(leader, 0)
-
-    def clone(self):
-        expect_copy_separated(self.cluster, writes=self.chance.choice((0, 50)))
-
-    def loss(self):
-        self.cluster.command("snapshot", "archive")
-        self._write()
-        wait_ok(self.cluster, leader := self.cluster.leader())
-        prefix = f"{directory_of(leader).removeprefix('s3:/')}/{self.chance.choice(('log', 'part', 'snapshot'))}/"
-        alerts = self.cluster.metric(leader, "archive_gaps_total")
-        s3.request(self.chance.choice(("PUT", "DELETE")), max(it for it in self.cluster.proxy.uploads if it.startswith(prefix))[1:])
-        wait_for("an alert", lambda: self.cluster.metric(leader, "archive_gaps_total") > alerts, 300, interval_s=1)
-
-    def __call__(self):
-        faults = [self.new_leader, self.new_leader, self.outage, self.clock_jump, self.clock_jump, self.clone, self.loss]
-        for fault in self.chance.sample(faults, len(faults)):
-            self._write()
-            fault()
-            self._write()
-            expect_own_directory(self.cluster, self.cluster.leader())
-        put(self.cluster.members[0], b"last")
-        wait_ok(self.cluster, self.cluster.leader())
-        return self.moments
-
-
-def seeded(cluster):
-    """A restore by time is exact or an error, and a good status can be restored. SEED sets the faults."""
-    print("seed", seed := int(os.environ.get("SEED", "1")))
-    cluster.begin("abc")
+def hidden_step(cluster):
+    """After a quiet spell, the clock steps back by less than its length. No object's name shows that."""
+    cluster.begin("a", 'archive_interval_ms = "100ms"', directory="archive")
     add_clocks(cluster)
-    moments, errors = Search(cluster, seed)(), []
+    (member,), moments = cluster.members, []
+    put(member, b"k/quiet")
+    older = list(Path("archive").glob("*/snapshot/*"))
+    cluster.command("snapshot", "archive")
+    older += Path("archive").glob("*/log/*")
+    time.sleep(8)
+    set_clock(member, -7)
+    for _ in range(50):
+        revision = put(member, b"k/busy")
+        time.sleep(0.2)
+        moments.append(f"--to-time={now()}")
+    cluster.wait_archived()
+    for moment in moments[::16]:
+        refused(cluster.restore, KEY, moment, saying="clock jumped after revision")
+    rollback = (cluster.command, "rollback", "k/", "--prefix", "--yes", KEY, moments[3])
+    expect("archive" not in refused(*rollback, saying="clock jumped after revision"), "the archive may overrule the cluster")
+    # The cluster forgets the jump with its history, but the archive does not.
+    client_of(member).call("Compact", revision=revision)
+    refused(*rollback, saying="clock jumped after revision")
+    # After expiry, only the snapshot has a time from before the jump.
     cluster.kill()
-    for url, moment, expected in moments:
-        cluster.url = url
-        try:
-            with cluster.restored(f"--to-time={moment}") as restored:
-                found = pairs_of(restored)
-        except CheckError as error:
-            expect(any(it in str(error) for it in ("restorable point", "can be restored", "/log/")), error)
-            errors.append(str(error))
-        else:
-            expect(found == expected, f"{url} has other data at {moment}")
-    expect(len(errors) < len(moments) / 2, errors)
-    return f"{len(moments) - len(errors)} exact, {len(errors)} refused"
+    for path in older:
+        path.unlink()
+    refused(cluster.restore, KEY, moments[0], saying="clock jumped after revision")
+
+
+def set_seal(cluster, member, seal):
+    Path(f"{seal}.toml").write_text(Path("node.toml").read_text().replace("archive_seal = false", "") + f"\narchive_seal = {seal}")
+    cluster.replace(member, chainfire_config=f"{seal}.toml").wait_logged()
+
+
+def changed_seal(cluster):
+    """The setting changes by a rolling restart. Each member uploads the last write as it stops."""
+    cluster.begin("abc", 'archive_interval_ms = "1h"\narchive_seal = false', directory="archive")
+    revisions = []
+    for seal in ("true", "false"):
+        set_seal(cluster, first := cluster.members[0], seal)
+        make_leader(cluster, first)
+        revisions.append(put(first, b"key"))
+        first.wait_logged("archived a snapshot")
+        for member in cluster.members[1:]:
+            revisions += [put(member, b"key"), put(member, b"key")]
+            client_of(member).call("Range", key=b"key")
+            set_seal(cluster, member, seal)
+    cluster.command("snapshot", "archive")
+    for revision in revisions:
+        cluster.restore(KEY, f"--to-revision={revision}")
+    expect(f"reached revision {revisions[-1]} " in cluster.restore(), "an unsealed archive needs a key")
+
+
+def unsealed_object(cluster):
+    """An archive of release 0.5 can have an unsealed object after a sealed snapshot."""
+    cluster.begin("a", "archive_seal = false", directory="archive")
+    (member,) = cluster.members
+    set_seal(cluster, member, "true")
+    member.wait_logged("archived a snapshot")
+    member.server.stop()
+    sealed = max(Path("archive").glob("*/snapshot/*"))
+    sealed.rename("hidden")
+    set_seal(cluster, member, "false")
+    put(member, b"key")
+    cluster.wait_archived()
+    member.server.stop()
+    for later in [it for it in sealed.parent.iterdir() if it > sealed]:
+        later.unlink()
+    Path("hidden").rename(sealed)
+    refused(cluster.restore, KEY, saying="it is not sealed")
+    set_seal(cluster, member, "true")
+    wait_for("a report", lambda: "it is not sealed" in cluster.doctor(member).stdout, interval_s=1)
+    expect_own_directory(cluster, member)
+    expect("nothing can be restored between" in cluster.command("snapshot", "rehearse", cluster.url, KEY), "the rehearsal is silent")
+
+
+def shared_past(cluster):
+    """A copy with a short retention keeps the directory of a quiet cluster."""
+    client = cluster.begin("a")
+    (original,) = cluster.members
+    put(original, b"k/good")
+    time.sleep(0.01)
+    moment, expected = f"--to-time={now()}", pairs_of(client)
+    put(original, b"k/mistake")
+    client.call("Compact", revision=put(original, b"k/mistake"))
+    put(original, b"k/mistake")
+    url, old, twin = cluster.url, cluster.wait_archived()["url"], copy_of(cluster, original)
+    Path("short.toml").write_text(Path("node.toml").read_text() + "archive_keep_s = 3")
+    try:
+        put(twin.start(chainfire_config="short.toml"), b"copy")
+        wait_for("a new directory", lambda: directory_of(original) != old)
+        put(twin, b"copy")
+        twin.wait_logged("deleted the expired part")
+        for member in (twin, original):
+            expect_own_directory(cluster, member)
+            expect("gaps" not in cluster.doctor(member).stdout, "the kept past passes for a gap")
+            cluster.url = directory_of(member)
+            with cluster.restored(moment) as restored:
+                expect_equal(pairs_of(restored), expected, f"the past of {member.name}")
+        expect_equal(cluster.archives()[0]["gaps"], [], "gaps at the fork")
+        cluster.command("snapshot", "rehearse", cluster.url, KEY)
+        cluster.command("rollback", "k/", "--prefix", moment, "--yes", KEY)
+        expect_equal(pairs_of(client), expected, "the pairs after the rollback")
+        s3.request("PUT", next(it for it in cluster.proxy.uploads if "/parent/" in it)[1:], "not a link")
+        refused(cluster.restore, KEY, moment, saying="/parent/")
+        cluster.kill()
+        cluster.members, cluster.url = [twin], url
+        cluster.command("snapshot", "prune", url, "--older-than=0s", "--yes")
+        wait_for("the past to expire", lambda: put(twin, b"copy") and cluster.archives()[0]["ranges"][0]["from"]["revision"] > 2, interval_s=2)
+    finally:
+        twin.server.stop()
+
+
+def quiet_lease(cluster):
+    """The entries of a lease's clock cause no upload, but a snapshot must not skip them."""
+    client = cluster.begin("a", directory="archive")
+    client.call("LeaseGrant", ID=1, TTL=3600)
+    client.call("Put", key=b"key", lease=1)
+    cluster.wait_archived()
+    for _ in range(2):
+        cluster.members[0].ctl("lease", "keep-alive", "--once", "1")
+        cluster.command("snapshot", "archive")
+        expect("nothing can be" not in (printed := cluster.command("snapshot", "rehearse", cluster.url, KEY)), printed)
+        expect_equal(cluster.archives()[0]["gaps"], [], "gaps")
+
+
+def make_leader(cluster, member):
+    own = client_of(member).call("Status")["header"]["member_id"]
+    wait_for("the transfer", lambda: (leader := cluster.leader()) is member or not leader.ctl("move-leader", f"{own:x}"))
+
+
+def leader_without_log(cluster):
+    """A member joins by a snapshot during an outage, and leads when the bucket returns."""
+    cluster.begin("ab")
+    cluster.proxy.fault = lambda: "away"
+    revisions = [put(cluster.members[0], b"key") for _ in range(3)]
+    (new,) = cluster.add("c")
+    new.flags["chainfire_config"] = "node.toml"
+    cluster.proxy.serve_on(new.host)
+    cluster.join(new).wait_logged()
+    make_leader(cluster, new)
+    # An upload that the old leader has begun must not outlast the outage.
+    cluster.replace(cluster.members[0], stop=signal.SIGKILL).wait_logged()
+    cluster.replace(cluster.members[1], stop=signal.SIGKILL).wait_logged()
+    make_leader(cluster, new)
+    cluster.proxy.fault = lambda: None
+    new.wait_logged("archived a snapshot")
+    wait_for("the gap to close", lambda: not cluster.wait_archived()["gaps"], interval_s=1)
+    for revision in revisions:
+        cluster.restore(KEY, f"--to-revision={revision}")
+    wait_for("the status", lambda: "gaps" not in cluster.doctor(new).stdout, interval_s=2)
+    expect_equal(cluster.metric(new, "archive_gaps_total"), 0, "alerts")

@@ -18,14 +18,14 @@ class Gateway(http.server.ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, certificate=None):
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, certificate=None, address="127.0.0.1"):
+        super().__init__((address, 0), Handler)
         self.refuse, self.requests = lambda _: None, []
         if certificate:
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             tls.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
             self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.url = f"{'https' if certificate else 'http'}://127.0.0.1:{self.server_port}"
+        self.url = f"{'https' if certificate else 'http'}://{address}:{self.server_port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def as_endpoint(self):

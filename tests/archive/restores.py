@@ -11,11 +11,13 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import statistics
 import subprocess
 import time
 from pathlib import Path
 
+from tests.archive import s3
 from tests.archive.archived import KEY, pairs_of, revision_of
 from tests.archive.gateway import Gateway
 from tests.harness.certificates import certificate
@@ -94,6 +96,89 @@ def limited_store(cluster):
             gateway.refuse = functools.partial(refuse, with_checksum=False)
             last = put()["to"]["revision"]
         expect_equal(status(cluster)["revision"], last, "the restored revision")
+
+
+def doubtful_answers(cluster):
+    """The store answers 403 for a missing key. Then a proxy answers 404 for everything, and then objects expire."""
+    gateway, signatures = Gateway(), set()
+
+    def hide_missing(request):
+        is_written = any(it.startswith("PUT") and it.endswith(request.path) for it in gateway.requests)
+        return request.command == "GET" and "?" not in request.path and not is_written and (403, "AccessDenied")
+
+    def misroute(request):
+        if "/part/" in request.path:
+            signatures.add(request.headers["Authorization"])
+        return 0 < len(signatures) < 3 and (404, "")
+
+    def expire(request):
+        if "/part/" in request.path:
+            for path in (request.path.replace("/part/", "/snapshot/").removesuffix("-0"), request.path):
+                s3.request("DELETE", path[1:])
+
+    gateway.refuse = hide_missing
+    with gateway.as_endpoint():
+        with archiving(cluster) as put:
+            put()
+            early = put()["from"]["revision"]
+        # The changed setting causes a second snapshot.
+        with archiving(cluster, "archive_seal = false") as put:
+            wait_for("a snapshot", lambda: sum(it.startswith("PUT") and "/snapshot/" in it for it in gateway.requests) > 1)
+            revision = put()["to"]["revision"]
+        gateway.refuse = misroute
+        expect_equal(status(cluster)["revision"], revision, "the restored revision")
+        gateway.refuse = expire
+        refused(status, cluster, f"--to-revision={early}", saying="expired during the restore")
+        container = {"AWS_CONTAINER_CREDENTIALS_FULL_URI": gateway.url, "AWS_CONTAINER_AUTHORIZATION_TOKEN": "token"}
+        refused(functools.partial(status, cluster, AWS_ACCESS_KEY_ID="", **container), saying="AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+
+
+def two_addresses(cluster):
+    """The first address of the store's name drops packets, because its listener's queue is full."""
+    with Gateway().as_endpoint(), archiving(cluster) as put:
+        put()
+    gateway = Gateway(address="127.0.0.2")
+    silent = ("127.0.0.1", gateway.server_port)
+    Path("hosts").write_text("127.0.0.1 store.test\n127.0.0.2 store.test\n")
+    own_hosts = ["unshare", "--mount", "sh", "-c", 'mount --bind hosts /etc/hosts && exec "$0" "$@"']
+    variables = {"AWS_ENDPOINT_URL": f"http://store.test:{gateway.server_port}", "RESOLV_MULTI": "on"}
+    with socket.create_server(silent, backlog=0), socket.create_connection(silent):
+        run(*own_hosts, cluster.chainfire, "snapshot", "status", cluster.url, KEY, variables=variables)
+
+
+def beside_old_data(cluster):
+    """As the chart does, restore a nearly full store beside its old directory, and let the others join."""
+    disks = [Path(f"disk-{name}") for name in "abc"]
+    Path("archive").mkdir()
+    cluster.url = Path("archive").absolute().as_uri()
+    Path("node.toml").write_text(f'[backup]\narchive = "{cluster.url}"')
+    with contextlib.ExitStack() as mounts:
+        for member, disk in zip(cluster.add("abc"), disks, strict=True):
+            disk.mkdir()
+            run("mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk)
+            mounts.callback(run, "umount", "--lazy", disk)
+            member.data = disk / "node"
+            member.flags |= {"data_dir": member.data, "chainfire_config": "node.toml"}
+        cluster.start()
+        first, *others = cluster.members
+        shutil.copy(first.data / "cluster-key.toml", ".")
+        client = client_of(first)
+        refused(lambda: [client.fill(10, 30_000) for _ in range(400)], saying="space exceeded")
+        client.call("Compact", revision=client.call("DeleteRange", key=b"fill/0", range_end=b"fill/1")["header"]["revision"])
+        cluster.wait_archived()
+        cluster.kill()
+        for member in cluster.members:
+            member.data = member.flags["data_dir"] = member.data.with_name("node-1")
+        cluster.members = [first]
+        flags = [f"--data-dir={first.data}", "--name=a", f"--initial-cluster={cluster.initial()}"]
+        run(cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--new-cluster", *flags)
+        cluster.start()
+        cluster.check()
+        for member in others:
+            cluster.members.append(member)
+            cluster.join(member).wait_logged()
+        cluster.check()
+        return f"{shutil.disk_usage(disks[0]).used >> 20} of 128 MiB used"
 
 
 def behind_proxy(cluster):
@@ -253,5 +338,5 @@ def interrupted(cluster):
     expect_equal(len(removed), 2, "the phases that were interrupted")
 
 
-SHORT = (typed_arguments, rotated_keys)
-LONG = (restore_in_outage, limited_store, behind_proxy, repeated_restores, long_history, interrupted)
+SHORT = (typed_arguments, rotated_keys, two_addresses)
+LONG = (restore_in_outage, limited_store, doubtful_answers, beside_old_data, behind_proxy, repeated_restores, long_history, interrupted)

@@ -6,10 +6,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Archiver;
-use super::inventory::{Inventory, State};
+use super::inventory::Inventory;
 use super::record::Incident;
 use crate::storage::archive::times::replicated_time_of;
-use crate::storage::archive::{Archive, ArchiveError, Chain, LogName, LogObject, Manifest, Name};
+use crate::storage::archive::{
+    Archive, ArchiveError, Chain, Damage, LogName, LogObject, Manifest, Name,
+};
 use crate::types::archive::Point;
 use crate::types::snapshot_stream::StreamPiece;
 
@@ -17,8 +19,12 @@ use crate::types::snapshot_stream::StreamPiece;
 const CHECK_INTERVAL_S: u64 = 60;
 const LISTED_PER_SECOND: u64 = 200;
 
-/// The interval between two listings of the whole log.
-pub(super) const FULL_LISTING_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The whole log is listed as often as this average rate allows, and at most hourly.
+const RELISTED_PER_SECOND: u64 = 10;
+const FULL_LISTING_INTERVAL_MIN_S: u64 = 3_600;
+
+/// How long the other members have to fill a gap before it is reported.
+const GAP_FILL_TIME: Duration = Duration::from_secs(45);
 
 /// The current objects are read again as often as these average rates allow, and at least daily.
 const REREAD_BYTES_PER_SECOND: u64 = 4 << 10;
@@ -37,9 +43,17 @@ pub(super) struct Checks {
     reported: BTreeSet<Name>,
     /// Whether a loss has been reported, and may not be mended yet.
     pub(super) has_loss: bool,
+    /// The gaps that are not reported yet: when each was left, and the points around it.
+    pub(super) gaps: Vec<(Instant, Point, Point)>,
+    /// The last index that is kept for another history.
+    pub(super) shared: Option<u64>,
     listed_all: Option<Instant>,
     /// When the current objects had all been read.
     read_all: Option<Instant>,
+}
+
+pub(super) fn full_listing_interval(objects: usize) -> Duration {
+    Duration::from_secs(FULL_LISTING_INTERVAL_MIN_S.max(objects as u64 / RELISTED_PER_SECOND))
 }
 
 impl Checks {
@@ -67,7 +81,12 @@ impl Archiver {
         archive: &Archive,
         checks: &mut Checks,
     ) -> Result<(), ArchiveError> {
-        let is_recent = checks.listed_all.is_some_and(|at| at.elapsed() < FULL_LISTING_INTERVAL);
+        let interval = full_listing_interval(checks.inventory.count());
+        let is_recent =
+            checks.gaps.is_empty() && checks.listed_all.is_some_and(|at| at.elapsed() < interval);
+        if !is_recent {
+            checks.shared = archive.shared_index().await?;
+        }
         let (start, tail) =
             (if is_recent { checks.inventory.recent_start() } else { 0 }, self.tail());
         let listing = archive.listing(start).await?;
@@ -76,6 +95,16 @@ impl Archiver {
             checks.listed_all = Some(Instant::now());
         }
         self.assess(archive, checks, tail);
+        let is_overdue =
+            |gap: &mut (Instant, _, _)| gap.0.elapsed() >= self.at_most_retention(GAP_FILL_TIME);
+        for (_, from, to) in checks.gaps.extract_if(.., is_overdue) {
+            if !covers(&checks.chains, from.index, to.index) {
+                self.report(
+                    Incident::Loss,
+                    format!("{} has a gap between {from} and {to}", archive.url()),
+                );
+            }
+        }
         Ok(())
     }
 
@@ -94,51 +123,42 @@ impl Archiver {
                 checks.read_all.get_or_insert(began);
                 break;
             };
-            let state = match self.read(archive, &mut checks.inventory, name).await {
-                Ok(()) => State::Intact,
-                // It was sealed before encryption was turned off.
-                Err(error) if error.lacks_key() => {
-                    if let Name::Snapshot(point) = name {
-                        checks
-                            .inventory
-                            .snapshots
-                            .entry(point)
-                            .and_modify(|it| it.is_sealed = Some(true));
-                    }
-                    State::Intact
-                }
+            match self.read(archive, &mut checks.inventory, name).await {
+                Ok(is_sealed) => checks.inventory.set_intact(name, is_sealed),
+                // It was sealed while the cluster had a key.
+                Err(error) if error.lacks_key() => checks.inventory.set_intact(name, true),
                 Err(error @ ArchiveError::Damaged { .. }) => {
                     tracing::warn!(%error, "cannot read an object of the archive back");
-                    State::Damaged
+                    checks.inventory.set_damaged(name);
                 }
                 Err(error) => return Err(error),
-            };
-            checks.inventory.set(name, state);
+            }
         }
         self.assess(archive, checks, None);
         Ok(())
     }
 
+    /// Verifies an object, and returns whether it is sealed.
     async fn read(
         &self,
         archive: &Archive,
         inventory: &mut Inventory,
         name: Name,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<bool, ArchiveError> {
         let point = match name {
-            Name::Log(_) => return archive.get::<LogObject>(name).await.map(drop),
-            Name::Part(..) => return archive.get::<Vec<StreamPiece>>(name).await.map(drop),
+            Name::Log(_) => return archive.get::<LogObject>(name).await.map(|it| it.1),
+            Name::Part(..) => return archive.get::<Vec<StreamPiece>>(name).await.map(|it| it.1),
             Name::Snapshot(point) => point,
         };
         let (Manifest { parts, .. }, is_sealed) = archive.get(name).await?;
-        let next = inventory.listed().after(point.index).first().map(|(log, _)| *log);
-        let Some(snapshot) = inventory.snapshots.get_mut(&point) else { return Ok(()) };
-        if let (None, Some(next)) = (snapshot.is_sealed, next) {
+        let next = inventory.catalog().after(point.index).first().map(|(log, _)| *log);
+        let Some(snapshot) = inventory.snapshots.get_mut(&point) else { return Ok(is_sealed) };
+        if let (0, Some(next)) = (snapshot.parts, next) {
             let (age, now) = (self.age_of(archive, point, next).await, Instant::now());
             snapshot.age = (snapshot.age_at(now).max(age.unwrap_or_default()), now);
         }
-        (snapshot.parts, snapshot.is_sealed) = (parts, Some(is_sealed));
-        Ok(())
+        snapshot.parts = parts;
+        Ok(is_sealed)
     }
 
     /// Returns the replicated time that has passed since a command after the snapshot. That clock
@@ -152,34 +172,34 @@ impl Archiver {
 
     /// Publishes what is restorable, and reports what no longer is. `tail` is from before the listing.
     fn assess(&self, archive: &Archive, checks: &mut Checks, tail: Option<LogName>) {
-        let (catalog, unusable) = (checks.inventory.usable(), checks.inventory.unusable());
+        let catalog = checks.inventory.catalog();
+        let unusable = checks.inventory.unusable(&catalog);
         let (chains, progress) = (catalog.chains(), &self.record().progress);
-        let is_lost = |old: &&Chain| {
-            !chains
-                .iter()
-                .any(|it| it.range.from.index <= old.range.from.index && old.last <= it.last)
-        };
-        // What a new leader knew as a follower may have expired since, but not all of it.
-        let emptied = progress.lock().chains.last().copied().filter(|_| chains.is_empty());
-        let lost = checks.chains.iter().find(is_lost).copied().or(emptied).map(
-            |Chain { range, .. }| {
+        let is_lost = |old: &&Chain| !covers(&chains, old.range.from.index, old.last);
+        let broken = progress.lock().set_listed(&catalog, tail, checks.shared);
+        let lost =
+            checks.chains.iter().find(is_lost).map(|chain| chain.range).or(broken).map(|range| {
                 format!(
                     "{} has lost objects between {} and {}",
                     archive.url(),
                     range.from,
                     range.to
                 )
-            },
-        );
+            });
         let damaged = unusable.difference(&checks.reported).next();
-        let damaged =
-            damaged.map(|name| format!("{} is damaged or missing", archive.url_of(*name)));
+        let damaged = damaged.map(|name| match catalog.damaged.contains(name) {
+            true => format!("{} is damaged or missing", archive.url_of(*name)),
+            false => format!("{}: {}", archive.url_of(*name), Damage::NotSealed),
+        });
         if let Some(loss) = damaged.or(lost) {
             progress.lock().snapshot_error = Some(loss.clone());
             checks.has_loss = true;
             self.report(Incident::Loss, loss);
         }
-        progress.lock().set_listed(&catalog, tail);
         (checks.chains, checks.reported) = (chains, unusable);
     }
+}
+
+fn covers(chains: &[Chain], first: u64, last: u64) -> bool {
+    chains.iter().any(|it| it.range.from.index <= first && last <= it.last)
 }

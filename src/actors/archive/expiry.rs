@@ -1,16 +1,21 @@
 //! Deletes what is older than the retention period. No wall clock decides that.
+//!
+//! What another history shares is never deleted. A copy of a member looks like a restart, so a new
+//! writer first gives the previous one time to notice it, and to mark their shared past.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::check::Checks;
-use super::inventory::State;
 use super::{Archiver, Backoff, Failure};
-use crate::storage::archive::{Archive, ArchiveError, Name};
+use crate::storage::archive::{Archive, ArchiveError, Claim, Name};
 use crate::types::archive::Point;
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+
+/// How long a claim must have lasted. Another writer checks its own four times as often.
+const CLAIM_AGE_MIN: Duration = Duration::from_secs(60);
 
 /// It retries on a schedule of its own, so that a store that refuses deletes delays no check.
 #[derive(Default)]
@@ -19,6 +24,8 @@ pub(super) struct Expiry {
     retry_at: Option<Instant>,
     /// The snapshot that remains, once it has been read back.
     verified: Option<Point>,
+    /// This member's claim, and since when it has had it.
+    claim: Option<(Claim, Instant)>,
 }
 
 impl Archiver {
@@ -27,7 +34,13 @@ impl Archiver {
         {
             return;
         }
-        let outcome = self.delete_expired(archive, checks, &mut expiry.verified).await;
+        let Some(claim) = self.record().progress.lock().claim else { return };
+        expiry.claim.take_if(|(known, _)| *known != claim);
+        let (_, since) = expiry.claim.get_or_insert((claim, Instant::now()));
+        if !claim.is_first && since.elapsed() < CLAIM_AGE_MIN {
+            return;
+        }
+        let outcome = self.delete_expired(archive, claim, checks, &mut expiry.verified).await;
         let pause = expiry.backoff.after(outcome.is_ok(), RETRY_PAUSE_MAX);
         expiry.retry_at = Some(Instant::now() + pause);
         let outcome = outcome.map_err(|error| Failure::Expiry(Box::new(error)));
@@ -37,30 +50,36 @@ impl Archiver {
     async fn delete_expired(
         &self,
         archive: &Archive,
+        claim: Claim,
         checks: &mut Checks,
         verified: &mut Option<Point>,
     ) -> Result<(), Failure> {
         let (keep, inventory) =
             (Duration::from_secs(self.config.archive_keep_s), &mut checks.inventory);
         let is_old = |point: &Point| inventory.snapshots[point].age_at(Instant::now()) >= keep;
-        let Some(base) = inventory.usable().snapshots.into_iter().rfind(is_old) else {
+        let catalog = inventory.catalog();
+        let Some(base) = catalog.loadable().into_iter().rfind(is_old) else {
             return Ok(());
         };
-        let expired = inventory.listed().before(base);
-        if expired.iter().all(Vec::is_empty) {
+        let expired = catalog.before(base);
+        if expired.iter().flatten().all(|name| Some(name.index()) <= checks.shared) {
             return Ok(());
         }
         if *verified != Some(base) {
             archive.verify_snapshot(base).await.inspect_err(|error| {
                 if matches!(error, ArchiveError::Damaged { .. }) && !error.lacks_key() {
-                    inventory.set(Name::Snapshot(base), State::Damaged);
+                    inventory.set_damaged(Name::Snapshot(base));
                 }
             })?;
             *verified = Some(base);
         }
-        self.wait_for_claim(archive).await?;
+        if self.held_claim(archive).await? != Some(claim) {
+            return Ok(());
+        }
+        checks.shared = archive.shared_index().await?;
         checks.expect_expiry(base);
-        for names in expired {
+        for mut names in expired {
+            names.retain(|name| Some(name.index()) > checks.shared);
             archive.delete(names).await?;
         }
         tracing::info!(before = %base, "deleted the expired part of the archive");

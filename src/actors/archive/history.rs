@@ -2,7 +2,8 @@
 //!
 //! Two histories share a store ID when a copy of a member's disk is started, when a disk is rolled
 //! back, and after `--force-new-cluster`. Whichever finds the other's objects takes a new ID, and
-//! with it a new directory. [`Claim`] explains why one of them does find the other's.
+//! with it a new directory. [`Claim`] explains why one of them does find the other's. Both
+//! keep the objects from before the fork.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +15,11 @@ use super::record::Incident;
 use super::{Archiver, Failure};
 use crate::entropy;
 use crate::storage::archive::times::has_commands;
-use crate::storage::archive::{Archive, ArchiveError, Catalog, Claim, LogObject, Manifest, Name};
+use crate::storage::archive::{
+    Archive, ArchiveError, Catalog, Claim, LogName, LogObject, Manifest, Name,
+};
 use crate::storage::snapshot::SnapshotReader;
+use crate::types::archive::Point;
 use crate::types::{LogOperation, StoreId};
 
 /// How long the leader may take to confirm that it has every committed entry.
@@ -32,6 +36,17 @@ pub(super) struct Compared {
     index: Option<u64>,
     /// The objects from there on that belong to this history.
     pub(super) own: BTreeSet<Name>,
+    /// The store ID that this history is about to take. A retry uses the same one.
+    successor: Option<StoreId>,
+}
+
+/// Which history an object belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Own,
+    Foreign,
+    /// This member has nothing to compare it with, or it cannot be read.
+    Unknown,
 }
 
 impl Archiver {
@@ -76,9 +91,10 @@ impl Archiver {
         claim: Claim,
         name: Name,
         contents: impl Serialize + Send + 'static,
+        seal: bool,
     ) -> Result<Option<u64>, ArchiveError> {
         self.record().progress.lock().unconfirmed.insert(name);
-        let bytes = archive.put(name, contents).await?;
+        let bytes = archive.put(name, contents, seal).await?;
         if !archive.holds(claim).await? {
             return Ok(None);
         }
@@ -95,8 +111,19 @@ impl Archiver {
         let end = archive.catalog_from(self.listing_start(compared.index), true).await?;
         self.handles.raft.read_barrier(Instant::now() + CONFIRM_TIMEOUT).await?;
         if let Some(foreign) = self.find_foreign(archive, &end, compared).await? {
-            self.leave(archive, &end, foreign).await?;
+            let store = *compared.successor.get_or_insert_with(|| StoreId(entropy::draw()));
+            self.leave(archive, &end, foreign, store).await?;
             return Err(Failure::OtherHistory);
+        }
+        self.fill_gaps(archive, &end).await?;
+        // The log of a new directory begins where the shared past ends.
+        if self.tail().is_none()
+            && end.bytes == 0
+            && let Some(parent) = archive.parent().await?
+        {
+            let start =
+                LogName { first: parent.index + 1, last: parent.index, point: Point::default() };
+            self.record().progress.lock().add(start, 0);
         }
         self.continue_from(&end);
         compared.index = self.tail().map(|tail| tail.last);
@@ -116,41 +143,79 @@ impl Archiver {
         let snapshot = end.snapshots.last().map(|it| Name::Snapshot(*it)).filter(is_unknown);
         let names = Vec::from_iter(logs.take(COMPARED_MAX).chain(snapshot));
         for name in names {
-            match self.differs(archive, name).await {
-                Ok(true) => return Ok(Some(name)),
-                // Damage is reported and mended when the chain is read back.
-                Ok(false) | Err(ArchiveError::Damaged { .. }) => compared.own.insert(name),
-                Err(error) => return Err(error),
-            };
+            if self.origin(archive, name).await? == Origin::Foreign {
+                return Ok(Some(name));
+            }
+            compared.own.insert(name);
         }
         Ok(None)
     }
 
-    async fn differs(&self, archive: &Archive, name: Name) -> Result<bool, ArchiveError> {
+    async fn origin(&self, archive: &Archive, name: Name) -> Result<Origin, ArchiveError> {
+        match self.compare(archive, name).await {
+            // These are reported when the chain is read back.
+            Err(ArchiveError::Damaged { .. } | ArchiveError::Cold { .. }) => Ok(Origin::Unknown),
+            compared => compared,
+        }
+    }
+
+    async fn compare(&self, archive: &Archive, name: Name) -> Result<Origin, ArchiveError> {
         if name.index() > self.applied_index() {
-            return Ok(true);
+            return Ok(Origin::Foreign);
         }
         if let Name::Snapshot(point) = name {
-            let Some(hash) = self.raft.state().hash_at(point.index) else { return Ok(false) };
+            let Some(hash) = self.raft.state().hash_at(point.index) else {
+                return Ok(Origin::Unknown);
+            };
             let (Manifest { head, .. }, _) = archive.get(name).await?;
-            return Ok(
-                SnapshotReader::open(&head.header[..]).is_ok_and(|it| it.header().hash != hash)
-            );
+            let is_own =
+                SnapshotReader::open(&head.header[..]).is_ok_and(|it| it.header().hash == hash);
+            return Ok(if is_own { Origin::Own } else { Origin::Foreign });
         }
         let (LogObject { entries, .. }, _) = archive.get(name).await?;
-        // Two histories can have the same blank entry at one index.
+        let mut origin = Origin::Unknown;
         for entry in [entries.last(), entries.iter().rfind(has_commands)] {
             let Some(entry) = entry else { continue };
             let index = entry.log_id.index;
-            if self.raft.read_log(index..index + 1).await.first().is_some_and(|own| own != entry) {
-                return Ok(true);
+            match self.raft.read_log(index..index + 1).await.first() {
+                Some(own) if own != entry => return Ok(Origin::Foreign),
+                // Two histories can have the same blank entry at one index.
+                Some(_) if has_commands(&entry) => origin = Origin::Own,
+                _ => {}
             }
         }
-        Ok(false)
+        Ok(origin)
     }
 
-    /// Withdraws the uploads that lost a race with the other history, and takes a new store ID.
-    async fn leave(&self, archive: &Archive, end: &Catalog, foreign: Name) -> Result<(), Failure> {
+    /// Returns the last index up to which the archive is known to have only this history.
+    async fn last_shared(&self, archive: &Archive) -> Result<Option<u64>, ArchiveError> {
+        let listed = archive.catalog_from(self.raft.purged_index().unwrap_or(0), true).await?;
+        let mut names = Vec::from_iter(listed.snapshots.into_iter().map(Name::Snapshot));
+        names.extend(listed.logs.into_iter().map(|(log, _)| Name::Log(log)));
+        names.sort_by_key(|name| name.index());
+        let (mut own, mut foreign) = (Vec::new(), u64::MAX);
+        while own.len() < COMPARED_MAX
+            && let Some(name) = names.pop()
+        {
+            match self.origin(archive, name).await? {
+                Origin::Own if name.index() < foreign => own.push(name.index()),
+                Origin::Foreign => (own, foreign) = (Vec::new(), name.index()),
+                _ => {}
+            }
+        }
+        let inherited = archive.parent().await?.map(|parent| parent.index);
+        Ok(own.first().copied().or(inherited))
+    }
+
+    /// Withdraws the uploads that lost a race with the other history, marks the shared past, and
+    /// takes the ID `store`.
+    async fn leave(
+        &self,
+        archive: &Archive,
+        end: &Catalog,
+        foreign: Name,
+        store: StoreId,
+    ) -> Result<(), Failure> {
         let own = self.record().progress.lock().unconfirmed.clone();
         // The other history may have continued from an upload that it has too.
         let is_replaced = |name: &Name| {
@@ -162,7 +227,14 @@ impl Archiver {
         if let Err(error) = archive.delete(replaced).await {
             tracing::warn!(%error, "cannot withdraw the last upload");
         }
-        let store = StoreId(entropy::draw());
+        let shared = self.last_shared(archive).await?;
+        // Without proof, all that may be shared is kept, but none of it passes for this history.
+        archive
+            .keep_for(store, shared.unwrap_or(self.applied_index().min(foreign.index())))
+            .await?;
+        if let Some(index) = shared {
+            archive.share_with(store, index).await?;
+        }
         self.report(
             Incident::Fork,
             format!(

@@ -23,10 +23,12 @@ struct Object {
     bytes: u64,
     version: u32,
     state: State,
+    /// Unknown until it has been read.
+    is_sealed: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+enum State {
     Unread,
     /// It has been overwritten since an earlier listing.
     Changed,
@@ -37,7 +39,6 @@ pub(super) enum State {
 pub(super) struct Snapshot {
     /// Zero until its manifest has been read.
     pub(super) parts: u64,
-    pub(super) is_sealed: Option<bool>,
     /// It was at least this old at that moment. No wall clock is involved.
     pub(super) age: (Duration, Instant),
 }
@@ -60,16 +61,18 @@ impl Inventory {
     pub(super) fn update(&mut self, listing: Vec<Listed>, start: u64, now: Instant) {
         let listed =
             Vec::from_iter(listing.into_iter().map(|Listed { name, bytes, version, .. }| {
-                let state = match self.objects.get(&name) {
-                    Some(known) if (known.bytes, known.version) == (bytes, version) => known.state,
-                    Some(_) => State::Changed,
-                    None => State::Unread,
+                let (state, is_sealed) = match self.objects.get(&name) {
+                    Some(known) if (known.bytes, known.version) == (bytes, version) => {
+                        (known.state, known.is_sealed)
+                    }
+                    Some(_) => (State::Changed, None),
+                    None => (State::Unread, None),
                 };
                 if let Name::Snapshot(point) = name {
-                    let unread = Snapshot { parts: 0, is_sealed: None, age: (Duration::ZERO, now) };
+                    let unread = Snapshot { parts: 0, age: (Duration::ZERO, now) };
                     self.snapshots.entry(point).or_insert(unread);
                 }
-                (name, Object { bytes, version, state })
+                (name, Object { bytes, version, state, is_sealed })
             }));
         self.objects.retain(|name, _| matches!(name, Name::Log(log) if log.last < start));
         self.objects.extend(listed);
@@ -104,8 +107,23 @@ impl Inventory {
         due.map(|(name, _)| *name).collect()
     }
 
-    pub(super) fn set(&mut self, name: Name, state: State) {
-        self.objects.entry(name).and_modify(|object| object.state = state);
+    pub(super) fn set_intact(&mut self, name: Name, is_sealed: bool) {
+        self.objects
+            .entry(name)
+            .and_modify(|it| (it.state, it.is_sealed) = (State::Intact, Some(is_sealed)));
+    }
+
+    pub(super) fn set_damaged(&mut self, name: Name) {
+        self.objects.entry(name).and_modify(|it| it.state = State::Damaged);
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.objects.len()
+    }
+
+    /// Returns whether no current object is known to be sealed otherwise.
+    pub(super) fn is_sealed_as(&self, seal: bool) -> bool {
+        !self.objects.iter().any(|(name, it)| it.is_sealed == Some(!seal) && self.is_current(*name))
     }
 
     pub(super) fn forget_reads(&mut self) {
@@ -115,7 +133,7 @@ impl Inventory {
     }
 
     /// Returns the damaged objects, and the first missing part of each snapshot.
-    pub(super) fn unusable(&self) -> BTreeSet<Name> {
+    fn damaged(&self) -> BTreeSet<Name> {
         let damaged = self.objects.iter().filter(|(_, it)| it.state == State::Damaged);
         let missing = self.snapshots.iter().filter_map(|(point, snapshot)| {
             (0..snapshot.parts)
@@ -125,19 +143,18 @@ impl Inventory {
         damaged.map(|(name, _)| *name).chain(missing).collect()
     }
 
-    pub(super) fn listed(&self) -> Catalog {
-        self.objects.iter().map(|(name, object)| (*name, object.bytes)).collect()
+    /// Returns the listing, with all that reading has shown.
+    pub(super) fn catalog(&self) -> Catalog {
+        let listed = self.objects.iter().map(|(name, object)| (*name, object.bytes)).collect();
+        let sealed = self.objects.iter().filter_map(|(name, it)| Some((*name, it.is_sealed?)));
+        Catalog { sealed: sealed.collect(), damaged: self.damaged(), ..listed }
     }
 
-    /// Returns the objects that a restore can use, as far as is known.
-    pub(super) fn usable(&self) -> Catalog {
-        let (mut catalog, unusable) = (self.listed(), self.unusable());
-        catalog.logs.retain(|(log, _)| !unusable.contains(&Name::Log(*log)));
-        for name in unusable {
-            if let Name::Snapshot(point) | Name::Part(point, _) = name {
-                catalog.snapshots.retain(|it| *it != point);
-            }
-        }
-        catalog
+    /// Returns the damaged objects, and the current ones that a restore refuses.
+    pub(super) fn unusable(&self, catalog: &Catalog) -> BTreeSet<Name> {
+        let is_refused = |name: &&Name| {
+            self.is_current(**name) && self.newest().is_some_and(|it| !catalog.accepts(it, **name))
+        };
+        catalog.sealed.keys().filter(is_refused).chain(&catalog.damaged).copied().collect()
     }
 }

@@ -77,15 +77,52 @@ impl Archiver {
         if self.tail().is_none_or(is_behind) {
             let start = self.listing_start(None);
             let mut end = archive.catalog_from(start, false).await?;
-            if end.logs.is_empty() {
+            // A gap may begin or end with a snapshot.
+            if !matches!(end.logs[..], [(known, _), _, ..] if known.last == start) {
                 end = archive.catalog_from(start, true).await?;
             }
-            self.continue_from(&end);
-            *due = Instant::now() + IDLE_FOLLOW_INTERVAL;
+            let has_gap = end.gap_from(start).is_some();
+            // Until the archive's end proves to be of its history, this member keeps its log.
+            if !has_gap
+                || self.find_foreign(archive, &end, &mut Compared::default()).await?.is_none()
+            {
+                self.fill_gaps(archive, &end).await?;
+                self.continue_from(&end);
+                *due = Instant::now() + IDLE_FOLLOW_INTERVAL;
+            }
         }
         let _elapsed =
             tokio::time::timeout(FOLLOW_INTERVAL, self.handles.raft.leadership().until(true)).await;
         Ok(())
+    }
+
+    /// Uploads the entries that are missing between the objects of `end`, as far as this member has
+    /// them. `end` must end in its history. That decides every earlier entry, so no claim is needed.
+    pub(super) async fn fill_gaps(&self, archive: &Archive, end: &Catalog) -> Result<(), Failure> {
+        let mut start = self.raft.purged_index().unwrap_or(0);
+        while self.raft.trust().check_serves().is_ok()
+            && let Some((mut tail, last)) = end.gap_from(start)
+        {
+            let seal = self.seals_after(archive, tail).await?;
+            while tail.last < last {
+                let mut batch = Batch::default();
+                if self.fill(&mut batch, tail, last).await.is_err() {
+                    break;
+                }
+                let (name, object) = self.close(batch, tail);
+                archive.put(Name::Log(name), object, seal).await?;
+                tracing::info!(first = name.first, last = name.last, "archived missing entries");
+                tail = name;
+            }
+            start = last;
+        }
+        Ok(())
+    }
+
+    /// Returns whether to seal the log after `tail`. Members have different settings during a rolling
+    /// restart, and a restore refuses an unsealed object after a sealed snapshot.
+    async fn seals_after(&self, archive: &Archive, tail: LogName) -> Result<bool, ArchiveError> {
+        Ok(self.config.archive_seal || Box::pin(archive.requires_seal(tail.last)).await?)
     }
 
     /// Returns the index from which to list the archive's end: `known`, or else the tail. Objects
@@ -97,7 +134,9 @@ impl Archiver {
     /// Moves the tail to the end of a listing.
     pub(super) fn continue_from(&self, end: &Catalog) {
         let snapshot = end.snapshots.last().filter(|_| end.logs.is_empty());
-        for (log, bytes) in end.logs.iter().copied().chain(snapshot.map(|it| (after(*it), 0))) {
+        for (log, bytes) in
+            end.logs.iter().copied().chain(snapshot.map(|it| (LogName::after(*it), 0)))
+        {
             self.record().progress.lock().add(log, bytes);
         }
         self.hold_log();
@@ -119,10 +158,16 @@ impl Archiver {
         let mut tail = self.continuable_tail().filter(|it| it.last <= applied).unwrap_or(start);
         self.record().progress.lock().tail = Some(tail);
         let (mut batch, began, mut confirmed) = (Batch::default(), Instant::now(), Instant::now());
+        // No other member adds a snapshot while the claim lasts, so sealing does not resume.
+        let mut seal = true;
         while self.is_writer() && began.elapsed() < HISTORY_CHECK_INTERVAL {
-            self.fill(&mut batch, tail).await?;
+            self.fill(&mut batch, tail, self.marked_index()).await?;
             let has_waited = uploads.last.is_none_or(|at| at.elapsed() >= self.upload_interval());
-            let is_due = batch.bytes >= OBJECT_BYTES || batch.has_write && has_waited;
+            let snapshot = self.record().progress.lock().snapshot_index;
+            let has_snapshot =
+                (tail.last + 1..=tail.last + batch.entries.len() as u64).contains(&snapshot);
+            let is_due =
+                batch.bytes >= OBJECT_BYTES || has_snapshot || batch.has_write && has_waited;
             if is_due || confirmed.elapsed() >= CLAIM_CHECK_INTERVAL {
                 confirmed = Instant::now();
                 if self.held_claim(archive).await?.is_none() {
@@ -130,7 +175,9 @@ impl Archiver {
                 }
             }
             if is_due {
-                let Some(name) = self.upload(archive, claim, tail, mem::take(&mut batch)).await?
+                seal = seal && self.seals_after(archive, tail).await?;
+                let Some(name) =
+                    self.upload(archive, claim, tail, mem::take(&mut batch), seal).await?
                 else {
                     break;
                 };
@@ -167,28 +214,34 @@ impl Archiver {
             }
             let tail = self.continuable_tail().ok_or(Failure::Discontinued)?;
             let mut batch = Batch::default();
-            self.fill(&mut batch, tail).await?;
+            self.fill(&mut batch, tail, self.marked_index()).await?;
             let is_last = batch.bytes < OBJECT_BYTES;
             match claim {
                 _ if is_last && !batch.has_write => return Ok(()),
                 None => claim = archive.claim().await?,
-                Some(held) => match self.upload(archive, held, tail, batch).await? {
-                    Some(_) if is_last => return Ok(()),
-                    Some(name) => compared.own.extend([Name::Log(name)]),
-                    None => claim = None,
-                },
+                Some(held) => {
+                    let seal = self.seals_after(archive, tail).await?;
+                    match self.upload(archive, held, tail, batch, seal).await? {
+                        Some(_) if is_last => return Ok(()),
+                        Some(name) => compared.own.extend([Name::Log(name)]),
+                        None => claim = None,
+                    }
+                }
             }
         }
     }
 
-    /// Reads entries until the batch is full, or reaches the last mark.
-    async fn fill(&self, batch: &mut Batch, tail: LogName) -> Result<(), Failure> {
-        let marked = self.record().marks.lock().last().map_or(0, |point| point.index);
+    fn marked_index(&self) -> u64 {
+        self.record().marks.lock().last().map_or(0, |point| point.index)
+    }
+
+    /// Reads entries until the batch is full, or reaches the index `last`.
+    async fn fill(&self, batch: &mut Batch, tail: LogName, last: u64) -> Result<(), Failure> {
         while let next = tail.last + batch.entries.len() as u64 + 1
-            && next <= marked
+            && next <= last
             && batch.bytes < OBJECT_BYTES
         {
-            let entries = self.raft.read_log(next..marked + 1).await;
+            let entries = self.raft.read_log(next..last + 1).await;
             if entries.is_empty() {
                 return Err(Failure::LogPurged);
             }
@@ -204,20 +257,27 @@ impl Archiver {
         claim: Claim,
         tail: LogName,
         batch: Batch,
+        seal: bool,
     ) -> Result<Option<LogName>, ArchiveError> {
+        let (name, object) = self.close(batch, tail);
+        let Some(bytes) = self.put_claimed(archive, claim, Name::Log(name), object, seal).await?
+        else {
+            return Ok(None);
+        };
+        self.record().progress.lock().add(name, bytes);
+        self.hold_log();
+        Ok(Some(name))
+    }
+
+    /// Makes an object of the entries after `tail`.
+    fn close(&self, batch: Batch, tail: LogName) -> (LogName, LogObject) {
         let (first, last) = (tail.last + 1, tail.last + batch.entries.len() as u64);
         let indexes = batch.entries.iter().map(|entry| entry.log_id.index);
         assert!(indexes.eq(first..=last), "an object has the entries that its name claims");
         let marks = batch.date(self.record().marks.lock().within(first..=last));
         let name =
             LogName { first, last, point: marks.last().map_or(tail.point, |mark| mark.point) };
-        let object = LogObject { entries: batch.entries, marks };
-        let Some(bytes) = self.put_claimed(archive, claim, Name::Log(name), object).await? else {
-            return Ok(None);
-        };
-        self.record().progress.lock().add(name, bytes);
-        self.hold_log();
-        Ok(Some(name))
+        (name, LogObject { entries: batch.entries, marks })
     }
 
     /// Returns the tail, unless the entries after it are purged.
@@ -232,11 +292,6 @@ impl Archiver {
     pub(super) fn applied_index(&self) -> u64 {
         self.raft.applied_log_id().map_or(0, |it| it.index)
     }
-}
-
-/// Returns the name of an empty log object that follows `point`.
-fn after(point: Point) -> LogName {
-    LogName { first: point.index + 1, last: point.index, point }
 }
 
 impl Batch {

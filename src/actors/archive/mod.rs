@@ -1,8 +1,8 @@
 //! The actor that archives the committed log and snapshots.
 //!
 //! The leader uploads. Every member tracks the end of the archive by listing it, and retains its
-//! log from there, so a new leader continues without a gap. The archive is the only record of
-//! progress.
+//! log from there, so a new leader continues without a gap. If the leader lacks entries, a member
+//! that has them uploads them. The archive is the only record of progress.
 //!
 //! # On failure
 //! The node keeps serving, and retries. The log is retained up to its size limit. Beyond that limit
@@ -207,8 +207,7 @@ impl Archiver {
         let known = async { registry.wait_for(|it| it.store_id.is_some()).await.ok()?.store_id };
         let store = tokio::time::timeout(Duration::from_secs(30), known).await.ok().flatten();
         let store = store.ok_or(Failure::NoStoreId)?;
-        let archive =
-            bucket.archive(store, self.cluster_key.clone().filter(|_| self.config.archive_seal));
+        let archive = bucket.archive(store, self.cluster_key.clone());
         *self.record().progress.lock() =
             Progress { archive: Some(archive.clone()), url: archive.url(), ..Progress::default() };
         match self.config.archive_seal {

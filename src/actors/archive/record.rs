@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::storage::archive::{Archive, Catalog, Chain, Claim, LogName, Name, TimelineMark};
-use crate::types::archive::{ArchiveStatus, NotArchived, Point};
+use crate::types::archive::{ArchiveStatus, NotArchived, Point, Restorable};
 
 /// The maximum number of marks. When it is reached, every second mark in the older half is dropped.
 /// The newer half covers at least 27 minutes, at one mark per 100 ms.
@@ -42,6 +42,8 @@ pub(super) struct Progress {
     pub(super) tail: Option<LogName>,
     /// The size of the log after the newest snapshot.
     pub(super) log_bytes: u64,
+    /// The index of the snapshot that is being uploaded. The log up to there is due at once.
+    pub(super) snapshot_index: u64,
     /// This member's claim, once it has found its own history in the archive.
     pub(super) claim: Option<Claim>,
     /// The uploads that may have arrived after another writer's claim.
@@ -130,14 +132,24 @@ impl Progress {
     }
 
     /// Records a listing. It must contain everything up to the tail from `before` it, so that a
-    /// deleted object shows up as a gap.
-    pub(super) fn set_listed(&mut self, catalog: &Catalog, before: Option<LogName>) {
+    /// deleted object shows up as a gap. Returns the newest range if it has lost its end.
+    pub(super) fn set_listed(
+        &mut self,
+        catalog: &Catalog,
+        before: Option<LogName>,
+        shared: Option<u64>,
+    ) -> Option<Restorable> {
+        let (known, was_continuous) = (self.ranges().pop(), self.is_continuous());
         if let (Some(before), Some(tail)) = (before, &mut self.tail) {
             tail.first = tail.first.max(before.last + 1);
         }
         self.chains = catalog.chains();
+        // The past before a fork outlives the retention, so the gap after it is no loss.
+        let kept = self.chains.partition_point(|chain| Some(chain.last) <= shared);
+        self.chains.drain(..kept.min(self.chains.len().saturating_sub(1)));
         let newest = catalog.snapshots.last().map_or(0, |it| it.index);
         self.log_bytes = catalog.after(newest).iter().map(|(_, bytes)| bytes).sum();
+        known.filter(|_| self.chains.is_empty() || was_continuous && !self.is_continuous())
     }
 
     /// Returns whether a snapshot and the log after it reach the tail.
@@ -145,13 +157,18 @@ impl Progress {
         self.chains.last().zip(self.tail).is_some_and(|(chain, tail)| tail.first <= chain.last + 1)
     }
 
-    pub(super) fn status(&self, marks: &Marks, now: Instant) -> Option<ArchiveStatus> {
+    fn ranges(&self) -> Vec<Restorable> {
         let newest = &self.chains[self.chains.len().saturating_sub(RANGES_MAX)..];
         let mut ranges = Vec::from_iter(newest.iter().map(|chain| chain.range));
         if let (true, Some(last), Some(tail)) = (self.is_continuous(), ranges.last_mut(), self.tail)
         {
             last.to = last.to.max(tail.point);
         }
+        ranges
+    }
+
+    pub(super) fn status(&self, marks: &Marks, now: Instant) -> Option<ArchiveStatus> {
+        let ranges = self.ranges();
         let archived = ranges.last().map_or(0, |last| last.to.revision);
         let lag_seconds = marks.overdue(archived, now).as_secs();
         let error = [&self.log_error, &self.snapshot_error, &self.expiry_error]

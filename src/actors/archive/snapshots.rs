@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::check::{Checks, FULL_LISTING_INTERVAL};
+use super::check::{Checks, full_listing_interval};
 use super::expiry::Expiry;
 use super::inventory::Inventory;
-use super::record::Incident;
 use super::{Archiver, Backoff, Failure, TICK};
 use crate::clock::wall_ms;
 use crate::runtime::blocking;
@@ -25,6 +24,9 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// The longest pause of a follower that waits for a snapshot to close a gap.
 const FOLLOWER_PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// How long a snapshot waits for the log before it.
+const LOG_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A snapshot is due after this time, or after the retention period if that is shorter.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(86_400);
@@ -50,11 +52,12 @@ impl Archiver {
                 sleep(TICK).await;
                 continue;
             }
-            let listed = archive.catalog().await;
-            let outcome = listed.map(|it| self.record().progress.lock().set_listed(&it, tail));
-            if outcome.is_ok() {
-                due = Instant::now() + self.at_most_retention(FULL_LISTING_INTERVAL);
-            }
+            let listed = async { Ok((archive.catalog().await?, archive.shared_index().await?)) };
+            let outcome: Result<(), Failure> = listed.await.map(|(catalog, shared)| {
+                self.record().progress.lock().set_listed(&catalog, tail, shared);
+                due = Instant::now()
+                    + self.at_most_retention(full_listing_interval(catalog.logs.len()));
+            });
             let pause = backoff.after(outcome.is_ok() && self.is_continuous(), FOLLOWER_PAUSE_MAX);
             self.record_outcome(|it| &mut it.snapshot_error, outcome);
             self.pause(false, pause.max(LISTING_PAUSE)).await;
@@ -107,12 +110,7 @@ impl Archiver {
             let end = self.record().progress.lock().chains.last().map(|chain| chain.range.to);
             let gap = end.filter(|_| !self.is_continuous() && !checks.has_loss);
             let point = self.upload_snapshot(archive, checks.inventory.newest()).await?;
-            if let Some(from) = gap {
-                self.report(
-                    Incident::Loss,
-                    format!("{} has a gap between {from} and {point}", archive.url()),
-                );
-            }
+            checks.gaps.extend(gap.map(|from| (Instant::now(), from, point)));
             self.list(archive, checks).await?;
             read = self.read_back(archive, checks).await;
         }
@@ -128,7 +126,8 @@ impl Archiver {
     }
 
     fn is_restorable(&self, inventory: &Inventory) -> bool {
-        self.is_continuous() && !inventory.unusable().iter().any(|it| inventory.is_current(*it))
+        self.is_continuous()
+            && !inventory.unusable(&inventory.catalog()).iter().any(|it| inventory.is_current(*it))
     }
 
     fn needs_snapshot(&self) -> bool {
@@ -143,12 +142,12 @@ impl Archiver {
         let Some((point, newest)) = inventory.snapshots.last_key_value() else { return false };
         let is_recent = newest.age_at(Instant::now()) < self.at_most_retention(SNAPSHOT_INTERVAL);
         self.is_restorable(inventory)
-            && newest.is_sealed.is_none_or(|it| it == self.config.archive_seal)
+            && inventory.is_sealed_as(self.config.archive_seal)
             && (is_recent || self.tail().is_none_or(|tail| tail.last <= point.index))
     }
 
     /// Waits until the archive confirms this member as its writer.
-    pub(super) async fn wait_for_claim(&self, archive: &Archive) -> Result<Claim, Failure> {
+    async fn wait_for_claim(&self, archive: &Archive) -> Result<Claim, Failure> {
         while self.uploads() {
             if let Some(claim) = self.held_claim(archive).await? {
                 return Ok(claim);
@@ -188,11 +187,25 @@ impl Archiver {
                 }
             }
         }
+        self.wait_for_log(index).await;
         let (claim, manifest) =
             (self.wait_for_claim(archive).await?, Manifest { head: export.head().clone(), parts });
-        self.put_claimed(archive, claim, Name::Snapshot(point), manifest).await?;
+        self.put_claimed(archive, claim, Name::Snapshot(point), manifest, self.config.archive_seal)
+            .await?;
         tracing::info!(%point, parts, "archived a snapshot");
         Ok(point)
+    }
+
+    /// Has the log uploaded up to a snapshot, which would otherwise follow a gap.
+    async fn wait_for_log(&self, index: u64) {
+        self.record().progress.lock().snapshot_index = index;
+        let end = Instant::now() + LOG_WAIT_MAX;
+        while self.uploads()
+            && self.tail().is_some_and(|it| it.last < index)
+            && Instant::now() < end
+        {
+            sleep(TICK).await;
+        }
     }
 
     /// Uploads one part of a snapshot, and returns the cursor of the next.
@@ -213,11 +226,11 @@ impl Archiver {
         });
         let (pieces, next) =
             read.await.inspect_err(|error| self.raft.state().note_damage(error))?;
-        archive.put(name, pieces).await?;
+        archive.put(name, pieces, self.config.archive_seal).await?;
         Ok(next)
     }
 
-    fn at_most_retention(&self, interval: Duration) -> Duration {
+    pub(super) fn at_most_retention(&self, interval: Duration) -> Duration {
         match self.config.archive_keep_s {
             0 => interval,
             keep_s => interval.min(Duration::from_secs(keep_s)),

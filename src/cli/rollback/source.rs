@@ -11,7 +11,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::terminal::Terminal;
 use crate::client::{Client, Error, Failure};
 use crate::types::command_format::{COMMAND_FORMAT_4, COMMAND_FORMAT_5};
-use crate::types::{KeyRange, KeyValue, OperationError};
+use crate::types::{KeyRange, KeyValue, OperationError, Refusal};
 
 pub(super) type Pages = LocalBoxStream<'static, Result<Vec<KeyValue>, CommandError>>;
 
@@ -81,7 +81,13 @@ impl SourceArguments {
                     writeln!(io::stderr(), "the last point before that time is {point}")?;
                     revision = Some(point.revision);
                 }
-                Err(Error::Failed(Failure::Refused { reason })) => unknown = reason,
+                Err(Error::Failed(Failure::Refused { reason })) => {
+                    // The archive fills in what the cluster has forgotten, but settles no doubt.
+                    if let Some(Refusal::AmbiguousTime { .. }) = Refusal::of_reason(&reason) {
+                        return Err(CommandError::Refused(format!("{reason}; give --rev")));
+                    }
+                    unknown = reason;
+                }
                 Err(error) => return Err(error.into()),
             }
         }

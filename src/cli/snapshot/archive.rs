@@ -15,7 +15,7 @@ use crate::cli::global::GlobalOptions;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::config::ArchiveUrl;
 use crate::storage::SnapshotFile;
-use crate::storage::archive::{Archive, ArchiveError, Bucket, Catalog, Recovered, Target};
+use crate::storage::archive::{Archive, ArchiveError, Bucket, Catalog, Name, Recovered, Target};
 
 /// The number of directories that an error names.
 const SUGGESTIONS_MAX: usize = 10;
@@ -60,13 +60,32 @@ async fn find_in(
         archives.push(bucket.renamed_archive(key).await?);
     }
     for archive in archives {
+        // Credentials may be limited to the one directory, which must not prevent a restore.
+        let archive = archive.with_ancestors().await.unwrap_or_else(|error| {
+            Terminal::standard()
+                .warn(&format!("any points from before a fork are omitted: {error}"));
+            archive
+        });
         let catalog = match target {
             Some(target) => archive.catalog_for(target).await?,
             None => archive.catalog().await?,
         };
-        found.extend((catalog.bytes > 0).then_some((archive, catalog)));
+        let newest = [
+            catalog.snapshots.last().map(|it| Name::Snapshot(*it)),
+            catalog.parts.last().map(|(of, number)| Name::Part(*of, *number)),
+            catalog.logs.last().map(|(log, _)| Name::Log(*log)),
+        ];
+        if catalog.bytes > 0 && newest.into_iter().flatten().any(|it| archive.owns(it)) {
+            found.push((archive, catalog));
+        }
     }
-    found.sort_by_key(|(_, catalog)| catalog.snapshots.last().map(|it| it.time_ms));
+    found.sort_by_key(|(archive, catalog)| {
+        catalog
+            .snapshots
+            .last()
+            .filter(|it| archive.owns(Name::Snapshot(**it)))
+            .map(|it| it.time_ms)
+    });
     if !found.is_empty() {
         return Ok(found);
     }
@@ -87,7 +106,7 @@ pub(super) async fn find(
     key: Option<&ClusterKey>,
     target: Target,
 ) -> Result<(Archive, Catalog), CommandError> {
-    let bucket = Bucket::open(url)?.patient(|message| Terminal::standard().warn(message))?;
+    let bucket = Bucket::open(url)?.patient(|message| Terminal::standard().warn(message));
     let [only] = find_in(&bucket, url, key, Some(target)).await?.try_into().map_err(|all: Vec<_>| {
         CommandError::Usage(format!("{url} holds the archives of {} clusters; give one of the URLs that 'chainfire snapshot list' prints", all.len()))
     })?;
@@ -161,10 +180,10 @@ pub(super) async fn verify(
     terminal: &Terminal,
 ) -> Result<(), CommandError> {
     let (archive, _) = find(url, key, Target::End).await?;
-    let catalog = archive.catalog().await?;
+    let mut catalog = archive.catalog().await?;
     let mut progress = Progress::start("objects verified", None);
     let mut update = |done, all| update_progress(&mut progress, done, all);
-    archive.verify(&catalog, &mut update).await.map_err(|error| match error {
+    archive.verify(&mut catalog, &mut update).await.map_err(|error| match error {
         ArchiveError::Damaged { .. } if !error.lacks_key() => CommandError::Refused(format!(
             "{error}; other points may still be intact, and 'chainfire snapshot status' tries the \
              latest one"

@@ -54,9 +54,12 @@ pub(super) async fn prune(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let mut expired = Vec::new();
-    for archive in other_archives(global, &arguments.url).await? {
-        let objects = archive.listing(0).await?;
-        let Some(written_s) = objects.iter().map(|it| it.modified_s).max() else { continue };
+    let (own, others) = archives(global, &arguments.url).await?;
+    for archive in &others {
+        let (objects, links) = (archive.listing(0).await?, archive.links().await?);
+        let times =
+            objects.iter().map(|it| it.modified_s).chain(links.iter().map(|it| it.modified_s));
+        let Some(written_s) = times.max() else { continue };
         let age = Duration::from_secs(wall().as_secs().saturating_sub(written_s));
         let is_expired = age >= arguments.older_than;
         terminal.note(&format!(
@@ -66,6 +69,10 @@ pub(super) async fn prune(
             ByteSize(objects.iter().map(|it| it.bytes).sum()),
             humantime::format_duration(age)
         ));
+        if is_expired && archive.shared_index().await?.is_some() {
+            terminal
+                .warn("the clusters that forked from it would lose their points before the fork");
+        }
         expired.extend(is_expired.then_some((archive, objects)));
     }
     if !expired.is_empty() && !arguments.yes {
@@ -76,8 +83,17 @@ pub(super) async fn prune(
         }
     }
     let urls = Vec::from_iter(expired.iter().map(|(archive, _)| archive.url()));
-    for (archive, objects) in expired {
-        delete(&archive, &objects).await?;
+    for (archive, objects) in &expired {
+        delete(archive, objects).await?;
+    }
+    // Without its link, the past that a deleted directory shared can expire.
+    let is_deleted = |store| expired.iter().any(|(archive, _)| archive.store == store);
+    for archive in others.iter().chain([&own]) {
+        for Listed { name: link, .. } in archive.links().await? {
+            if is_deleted(archive.store) || is_deleted(link.store) {
+                archive.delete_link(link).await?;
+            }
+        }
     }
     match global.json() {
         true => terminal.json(&json!({ "deleted": urls }))?,
@@ -86,11 +102,11 @@ pub(super) async fn prune(
     Ok(terminal.flush()?)
 }
 
-/// Returns the archives beside the cluster's own, provided that its own can be restored.
-async fn other_archives(
+/// Returns the cluster's archive and those beside it, provided that its own can be restored.
+async fn archives(
     global: &GlobalOptions,
     url: &ArchiveUrl,
-) -> Result<Vec<Archive>, CommandError> {
+) -> Result<(Archive, Vec<Archive>), CommandError> {
     let refused =
         |reason: &str| CommandError::Refused(format!("nothing was deleted, because {reason}"));
     let status = leader(global).await?.cluster().conditions().await?.archive;
@@ -101,7 +117,7 @@ async fn other_archives(
     let (own, others): (Vec<_>, _) =
         all.into_iter().partition(|it| status.url.ends_with(&it.store.to_string()));
     match own.first() {
-        Some(own) if !own.catalog().await?.snapshots.is_empty() => Ok(others),
+        Some(own) if !own.catalog().await?.snapshots.is_empty() => Ok((own.clone(), others)),
         _ => Err(refused(&format!("{url} does not hold the cluster's archive, {}", status.url))),
     }
 }

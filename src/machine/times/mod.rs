@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 pub use search::{DOUBT_MS, SKEW_MAX_MS, Stamp, Unknown, count_before};
 
+use crate::types::Refusal;
 use crate::types::archive::Point;
 
 /// The index is thinned out when it has this many stamps.
@@ -33,7 +34,7 @@ pub enum TimeError {
     TooEarly(Point),
     #[error("the cluster knows only that this time is between {0} and {1}")]
     Between(Point, Point),
-    #[error("that time is ambiguous, because a leader's clock jumped after revision {0}")]
+    #[error("{}", Refusal::AmbiguousTime { revision: *.0 })]
     Jump(u64),
 }
 

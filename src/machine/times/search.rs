@@ -74,7 +74,8 @@ impl Stamp {
         i128::from(self.last_ms) - i128::from(self.replicated_ms)
     }
 
-    fn is_steady(&self, next: &Self) -> bool {
+    /// Returns whether the clock did not jump between this stamp and a later one.
+    pub fn is_steady(&self, next: &Self) -> bool {
         self.offset().abs_diff(next.offset()) <= DRIFT_MAX_MS.into()
             && self.last_ms <= next.first_ms.saturating_add(SKEW_MAX_MS)
     }

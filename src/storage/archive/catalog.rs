@@ -1,5 +1,9 @@
-//! Derives from a listing which points can be restored, from which objects, and what may be
-//! deleted. Pure.
+//! Decides which points can be restored, from which objects, and what may be deleted. Pure.
+//!
+//! The status, `snapshot list`, the rehearsal and the restore all follow [`Catalog::replayable`].
+//! They differ only in how many objects they have read. One that was not read counts as intact.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Listed, LogName, Name};
 use crate::types::archive::{Point, Restorable};
@@ -12,6 +16,10 @@ pub struct Catalog {
     /// The log objects, with their sizes.
     pub logs: Vec<(LogName, u64)>,
     pub bytes: u64,
+    /// Whether each object that has been read is sealed.
+    pub sealed: BTreeMap<Name, bool>,
+    /// The objects that are known to be damaged, or to be missing from a snapshot.
+    pub damaged: BTreeSet<Name>,
 }
 
 /// A snapshot, and the log after it up to the next gap.
@@ -20,6 +28,12 @@ pub struct Chain {
     pub range: Restorable,
     /// Its last entry, which may be after its last point.
     pub last: u64,
+}
+
+/// Returns whether a restore accepts an object after a snapshot. Anyone who can write to the bucket
+/// can forge an unsealed object.
+pub(super) fn may_follow(is_snapshot_sealed: bool, is_sealed: bool) -> bool {
+    is_sealed || !is_snapshot_sealed
 }
 
 impl FromIterator<(Name, u64)> for Catalog {
@@ -61,16 +75,52 @@ impl Catalog {
         })
     }
 
+    /// Returns the first missing entries between two objects: the object before them, and their
+    /// last index. Only gaps from the index `start` on count.
+    pub fn gap_from(&self, start: u64) -> Option<(LogName, u64)> {
+        let snapshots = || self.snapshots.iter().map(|it| LogName::after(*it));
+        let all = || self.logs.iter().map(|(log, _)| *log).chain(snapshots());
+        let first = all().filter(|it| it.last >= start).min()?;
+        let before = self.path(first.last).last().unwrap_or(first);
+        let next = all().filter(|it| it.last > before.last).map(|it| it.first).min()?;
+        Some((before, next - 1))
+    }
+
+    /// Returns whether a restore from the snapshot `base` accepts an object.
+    pub fn accepts(&self, base: Point, name: Name) -> bool {
+        let sealed = self.sealed.get(&Name::Snapshot(base)).zip(self.sealed.get(&name));
+        !self.damaged.contains(&name) && sealed.is_none_or(|(base, it)| may_follow(*base, *it))
+    }
+
+    /// Returns the snapshots that can be loaded.
+    pub fn loadable(&self) -> Vec<Point> {
+        let parts = self.parts.iter().map(|(of, number)| Name::Part(*of, *number));
+        let names = parts.chain(self.damaged.iter().copied());
+        let refused = BTreeSet::from_iter(names.filter_map(|name| match name {
+            Name::Snapshot(of) | Name::Part(of, _) if !self.accepts(of, name) => Some(of),
+            _ => None,
+        }));
+        self.snapshots.iter().copied().filter(|it| !refused.contains(it)).collect()
+    }
+
+    /// Returns the log objects that a restore can apply to the snapshot `base`, in order.
+    pub fn replayable(&self, base: Point) -> impl Iterator<Item = LogName> {
+        self.path(base.index).take_while(move |log| self.accepts(base, Name::Log(*log)))
+    }
+
+    /// Returns what is restorable. Each point is restored from the last snapshot before it.
     pub fn chains(&self) -> Vec<Chain> {
-        let mut chains: Vec<Chain> = Vec::new();
-        for &from in &self.snapshots {
-            if let Some(chain) = chains.last_mut().filter(|chain| chain.last >= from.index) {
-                chain.range.to = chain.range.to.max(from);
-                continue;
+        let (mut chains, bases) = (Vec::<Chain>::new(), self.loadable());
+        for (at, &base) in bases.iter().enumerate() {
+            let (mut to, mut last) = (base, base.index);
+            for log in self.replayable(base) {
+                (to, last) = (to.max(log.point), log.last);
+                if bases.get(at + 1).is_some_and(|next| next.index <= last) {
+                    break;
+                }
             }
-            let (to, last) = self
-                .path(from.index)
-                .fold((from, from.index), |(to, _), log| (to.max(log.point), log.last));
+            let continued = chains.pop_if(|chain| chain.last >= base.index);
+            let from = continued.map_or(base, |chain| chain.range.from);
             chains.push(Chain { range: Restorable { from, to }, last });
         }
         chains
@@ -97,8 +147,6 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
 
@@ -132,6 +180,14 @@ mod tests {
                 }
             }
             assert_eq!(restorable(&names), expected, "seed {seed}");
+
+            let mut filled: Catalog = names.iter().map(|name| (*name, 1)).collect();
+            while let Some((before, last)) = filled.gap_from(0) {
+                assert!(before.last < last, "seed {seed}");
+                filled.logs.push((LogName { first: before.last + 1, last, point: at(last) }, 1));
+                filled.logs.sort_unstable();
+            }
+            assert!(filled.chains().len() <= 1, "seed {seed}");
 
             let (catalog, time): (Catalog, _) =
                 (names.iter().map(|name| (*name, 1)).collect(), seed % 120);

@@ -16,11 +16,15 @@ const CLAIM_BYTES: u64 = 32;
 
 /// One member's turn as the writer of an archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Claim(u128);
+pub struct Claim {
+    id: u128,
+    /// Whether the directory had no claim before this one.
+    pub is_first: bool,
+}
 
 impl Claim {
     fn bytes(self) -> Bytes {
-        format!("{:032x}", self.0).into()
+        format!("{:032x}", self.id).into()
     }
 }
 
@@ -28,9 +32,9 @@ impl Archive {
     /// Replaces the claim. Returns `None` if somebody else has done so at the same moment.
     pub async fn claim(&self) -> Result<Option<Claim>, ArchiveError> {
         self.bucket.check_directory().await?;
-        let (claim, path, objects) =
-            (Claim(entropy::draw()), self.claim_path(), &self.bucket.objects);
+        let (path, objects) = (self.claim_path(), &self.bucket.objects);
         let (before, if_unchanged) = self.read_claim().await?;
+        let claim = Claim { id: entropy::draw(), is_first: if_unchanged == PutMode::Create };
         if objects.put_opts(&path, claim.bytes().into(), if_unchanged.into()).await.is_err() {
             let (after, _) = self.read_claim().await?;
             if after != before {
@@ -48,21 +52,14 @@ impl Archive {
     }
 
     pub async fn delete_claim(&self) -> Result<(), ArchiveError> {
-        let path = self.claim_path();
-        match self.bucket.objects.delete(&path).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            deleted => deleted.map_err(self.bucket.failed(&path)),
-        }
+        self.bucket.delete(&self.claim_path()).await
     }
 
     /// Returns the claim, which is empty if there is none, and the condition that it is unchanged.
     async fn read_claim(&self) -> Result<(Bytes, PutMode), ArchiveError> {
         let path = self.claim_path();
-        let found = match self.bucket.objects.get(&path).await {
-            Err(object_store::Error::NotFound { .. }) => {
-                return Ok((Bytes::new(), PutMode::Create));
-            }
-            found => found.map_err(self.bucket.failed(&path))?,
+        let Some(found) = self.bucket.get(&path).await? else {
+            return Ok((Bytes::new(), PutMode::Create));
         };
         let version = UpdateVersion { e_tag: found.meta.e_tag.clone(), version: None };
         let bytes = match found.meta.size {

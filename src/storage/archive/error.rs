@@ -15,6 +15,11 @@ pub enum ArchiveError {
     Unavailable { url: String, reason: String },
     #[error("{url}: {reason}")]
     Damaged { url: String, reason: Damage },
+    #[error(
+        "{url}: it is in cold storage such as Glacier; restore the archive's objects from there, \
+         and exempt the archive from the bucket's lifecycle rules"
+    )]
+    Cold { url: String },
     #[error("{reason}; {}", alternative(*nearest))]
     Unreachable { reason: String, nearest: Option<Point> },
     #[error(

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Archive, ArchiveError, Bucket, Catalog, Manifest, Name, Target, object, s3};
+use super::requests::Retries;
+use super::{Archive, ArchiveError, Bucket, Catalog, Manifest, Name, Target, object};
 use crate::auth::ClusterKey;
 use crate::storage::snapshot::SnapshotReader;
 use crate::types::archive::Point;
@@ -10,21 +11,14 @@ use crate::types::{ClusterId, StoreId};
 
 impl Bucket {
     /// Makes requests ride out minutes of errors. `report` receives messages about that.
-    pub fn patient(mut self, report: fn(&str)) -> Result<Self, ArchiveError> {
-        if let Some(bucket) = self.origin.strip_prefix("s3://") {
-            let failed = |error: s3::SetupError| ArchiveError::Unavailable {
-                url: self.url(&self.prefix),
-                reason: error.to_string(),
-            };
-            self.objects = Arc::new(s3::open_with(bucket, Some(report)).map_err(failed)?);
-        }
-        Ok(self)
+    pub fn patient(self, report: fn(&str)) -> Self {
+        let retries = Retries { report, reported: Default::default(), has_responded: false.into() };
+        Self { retries: Some(Arc::new(retries)), ..self }
     }
 
     /// Returns the names of the directories below the URL.
     pub async fn directories(&self) -> Result<Vec<String>, ArchiveError> {
-        let listed = self.objects.list_with_delimiter(Some(&self.prefix)).await;
-        let paths = listed.map_err(self.failed(&self.prefix))?.common_prefixes;
+        let paths = self.children().await?;
         Ok(paths.iter().filter_map(|it| Some(it.filename()?.to_owned())).collect())
     }
 
@@ -77,9 +71,5 @@ impl Archive {
         let (Manifest { head, .. }, _) = self.get(name).await?;
         let reader = SnapshotReader::open(&head.header[..]).map_err(|it| self.damaged(name, it))?;
         Ok(reader.header().cluster_id)
-    }
-
-    async fn snapshots(&self) -> Result<Catalog, ArchiveError> {
-        Ok(self.list("snapshot", 0).await?.into_iter().collect())
     }
 }

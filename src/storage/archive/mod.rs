@@ -5,43 +5,50 @@
 //!   URL/STORE-ID/part/POINT-NUMBER       pieces of a snapshot stream
 //!   URL/STORE-ID/snapshot/POINT          its head, written after all parts
 //!   URL/STORE-ID/writer                  the claim of the member that uploads
+//!   URL/STORE-ID/fork/INDEX-STORE        another store shares the objects up to INDEX
+//!   URL/STORE-ID/parent/INDEX-STORE      the objects up to INDEX are in that store's directory
 //! ```
 //!
 //! # Invariants
 //! - An object is a few MiB at most, unless one entry is larger, and is written by one request.
 //! - The contents under a name never change, except for the claim. All members have the same
 //!   committed entries, so their objects may overlap.
-//! - A listing alone shows what can be restored.
+//! - A listing alone shows what can be restored, if the objects are intact.
 
 mod catalog;
 mod claim;
 mod error;
+mod fork;
 #[cfg(not(simulation))]
 mod locate;
 mod name;
 mod object;
+mod requests;
 mod restore;
 #[cfg_attr(simulation, path = "simulated_s3.rs")]
 pub mod s3;
 pub(crate) mod times;
+mod verify;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 pub use catalog::{Catalog, Chain};
 pub use claim::Claim;
 pub use error::{ArchiveError, Damage};
+pub use fork::Link;
 pub use name::{LogName, Name};
 pub use object::{LogObject, Manifest, TimelineMark};
 pub use restore::{Recovered, Target};
+pub use verify::Contents;
 
+use self::requests::{Response, Retries};
 use super::StorageError;
 use crate::auth::ClusterKey;
 use crate::config::ArchiveUrl;
@@ -63,6 +70,7 @@ pub struct Bucket {
     prefix: Path,
     /// The directory of a `file://` URL.
     directory: Option<std::path::PathBuf>,
+    retries: Option<Arc<Retries>>,
 }
 
 /// The objects of one store.
@@ -72,12 +80,14 @@ pub struct Archive {
     pub store: StoreId,
     /// Encrypts the objects that are written, and decrypts those that are read.
     key: Option<Arc<ClusterKey>>,
+    /// The parent, its parent and so on, if [`Archive::with_ancestors`] has looked them up.
+    ancestors: Vec<(Link, Archive)>,
 }
 
 /// An object as a listing shows it.
 #[derive(Clone, Copy, Debug)]
-pub struct Listed {
-    pub name: Name,
+pub struct Listed<N = Name> {
+    pub name: N,
     pub bytes: u64,
     /// A checksum of its entity tag, which changes when the object is overwritten.
     pub version: u32,
@@ -116,26 +126,21 @@ impl Bucket {
         };
         let directory = (origin == "file://").then(|| prefix.into());
         let prefix = Path::parse(prefix).map_err(|error| failed(error.to_string()))?;
-        Ok(Self { objects, origin: origin.to_owned(), prefix, directory })
+        Ok(Self { objects, origin: origin.to_owned(), prefix, directory, retries: None })
     }
 
     pub fn archive(&self, store: StoreId, key: Option<ClusterKey>) -> Archive {
         let bucket = Self { prefix: self.prefix.clone().join(store.to_string()), ..self.clone() };
-        Archive { bucket, store, key: key.map(Arc::new) }
+        Archive { bucket, store, key: key.map(Arc::new), ancestors: Vec::new() }
     }
 
     /// Returns the archives below the URL, or else the one that it ends with.
     pub async fn archives(&self, key: Option<&ClusterKey>) -> Result<Vec<Archive>, ArchiveError> {
         let store =
             |path: &Path| path.filename().filter(|name| name.len() == 32)?.parse::<StoreId>().ok();
-        let listed = self
-            .objects
-            .list_with_delimiter(Some(&self.prefix))
-            .await
-            .map_err(self.failed(&self.prefix))?;
         let mut found = Vec::from_iter(
-            listed
-                .common_prefixes
+            self.children()
+                .await?
                 .iter()
                 .filter_map(store)
                 .map(|it| self.archive(it, key.cloned())),
@@ -143,7 +148,7 @@ impl Bucket {
         if found.is_empty()
             && let Some(store) = store(&self.prefix)
         {
-            found.push(Archive { bucket: self.clone(), store, key: key.cloned().map(Arc::new) });
+            found.push(Archive { bucket: self.clone(), ..self.archive(store, key.cloned()) });
         }
         Ok(found)
     }
@@ -159,12 +164,24 @@ impl Bucket {
         })
     }
 
+    async fn download(&self, path: &Path, bytes_max: u64) -> Result<Bytes, ArchiveError> {
+        let reason = match self.get(path).await? {
+            None => Damage::Missing,
+            Some(found) if found.meta.size > bytes_max => Damage::TooLarge,
+            Some(found) => return found.bytes().await.map_err(self.failed(path)),
+        };
+        Err(ArchiveError::Damaged { url: self.url(path), reason })
+    }
+
     fn url(&self, path: &Path) -> String {
         format!("{}/{path}", self.origin)
     }
 
     fn failed(&self, path: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
         |error| {
+            if s3::response(&error) == Response::Cold {
+                return ArchiveError::Cold { url: self.url(path) };
+            }
             // The message may include the server's whole response.
             let details: String =
                 error.to_string().replace(char::is_control, " ").chars().take(600).collect();
@@ -181,7 +198,7 @@ impl Archive {
     }
 
     pub fn url_of(&self, name: Name) -> String {
-        format!("{}/{name}", self.url())
+        format!("{}/{name}", self.holder(name).url())
     }
 
     /// Lists all objects.
@@ -216,9 +233,10 @@ impl Archive {
         &self,
         name: Name,
         contents: impl Serialize + Send + 'static,
+        seal: bool,
     ) -> Result<u64, ArchiveError> {
         self.bucket.check_directory().await?;
-        let (store, key, path) = (self.store, self.key.clone(), self.path(name));
+        let (store, key, path) = (self.store, self.key.clone().filter(|_| seal), self.path(name));
         let bytes = blocking(move || object::encode(store, name, contents, key.as_deref())).await;
         let size = bytes.len() as u64;
         self.bucket
@@ -230,36 +248,24 @@ impl Archive {
     }
 
     /// Returns the verified contents of an object, and whether it is encrypted.
-    pub async fn get<T: DeserializeOwned + Send + 'static>(
-        &self,
-        name: Name,
-    ) -> Result<(T, bool), ArchiveError> {
+    pub async fn get<T: Contents>(&self, name: Name) -> Result<(T, bool), ArchiveError> {
         self.decode(name, self.download(name).await?).await
     }
 
     async fn download(&self, name: Name) -> Result<Bytes, ArchiveError> {
-        let path = self.path(name);
-        let bytes = match self.bucket.objects.get(&path).await {
-            Err(object_store::Error::NotFound { .. }) => {
-                return Err(self.damaged(name, Damage::Missing));
-            }
-            Ok(found) if found.meta.size > OBJECT_BYTES_MAX as u64 => {
-                return Err(self.damaged(name, Damage::TooLarge));
-            }
-            Ok(found) => found.bytes().await,
-            Err(error) => Err(error),
-        };
-        bytes.map_err(self.bucket.failed(&path))
+        self.bucket.download(&self.holder(name).path(name), OBJECT_BYTES_MAX as u64).await
     }
 
-    async fn decode<T: DeserializeOwned + Send + 'static>(
+    async fn decode<T: Contents>(
         &self,
         name: Name,
         bytes: Bytes,
     ) -> Result<(T, bool), ArchiveError> {
-        let (store, key) = (self.store, self.key.clone());
+        let (store, key) = (self.holder(name).store, self.key.clone());
         let decoded = blocking(move || object::decode(store, name, &bytes, key.as_deref())).await;
-        decoded.map_err(|reason| self.damaged(name, reason))
+        decoded
+            .and_then(|read: (T, bool)| read.0.check(name).map(|()| read))
+            .map_err(|reason| self.damaged(name, reason))
     }
 
     pub async fn delete(&self, names: Vec<Name>) -> Result<(), ArchiveError> {
@@ -274,30 +280,23 @@ impl Archive {
         Ok(())
     }
 
-    /// Objects with other names are ignored, and never deleted.
-    async fn list(&self, kind: &str, index: u64) -> Result<Vec<Listed>, ArchiveError> {
-        let (directory, mut names) = (self.bucket.prefix.clone().join(kind), Vec::new());
-        let mut listing = self
-            .bucket
-            .objects
-            .list_with_offset(Some(&directory), &directory.clone().join(format!("{index:020}")));
-        while let Some(object) = listing.try_next().await.map_err(self.bucket.failed(&directory))? {
-            let name = object.location.filename().and_then(|file| Name::parse(kind, file));
-            names.extend(name.filter(|name| self.path(*name) == object.location).map(|name| {
-                Listed {
-                    name,
-                    bytes: object.size,
-                    version: crc32fast::hash(
-                        object.e_tag.as_deref().unwrap_or_default().as_bytes(),
-                    ),
-                    modified_s: object.last_modified.timestamp().try_into().unwrap_or(0),
-                }
-            }));
-        }
-        Ok(names)
+    async fn snapshots(&self) -> Result<Catalog, ArchiveError> {
+        Ok(self.list("snapshot", 0).await?.into_iter().collect())
     }
 
-    fn path(&self, name: Name) -> Path {
+    async fn list(&self, kind: &'static str, index: u64) -> Result<Vec<Listed>, ArchiveError> {
+        let mut found = self.bucket.list(kind, index, Name::parse).await?;
+        found.retain(|it| self.owns(it.name));
+        for (link, ancestor) in &self.ancestors {
+            if index <= link.index {
+                let listed = ancestor.bucket.list(kind, index, Name::parse).await?.into_iter();
+                found.extend(listed.filter(|it| self.holder(it.name).store == ancestor.store));
+            }
+        }
+        Ok(found)
+    }
+
+    fn path(&self, name: impl ToString) -> Path {
         name.to_string().split('/').fold(self.bucket.prefix.clone(), |path, part| path.join(part))
     }
 

@@ -20,6 +20,13 @@ pub struct LogName {
     pub point: Point,
 }
 
+impl LogName {
+    /// Returns the name of an empty log object that follows `point`.
+    pub fn after(point: Point) -> Self {
+        Self { first: point.index + 1, last: point.index, point }
+    }
+}
+
 impl Name {
     /// Returns the last log index that the object covers.
     pub fn index(self) -> u64 {

@@ -7,7 +7,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Damage, Name, OBJECT_BYTES_MAX};
+use super::{Damage, OBJECT_BYTES_MAX};
 use crate::auth::ClusterKey;
 use crate::auth::sealed_file::MAGIC as SEALED;
 use crate::entropy;
@@ -42,7 +42,7 @@ pub struct TimelineMark {
 
 pub(super) fn encode(
     store: StoreId,
-    name: Name,
+    name: impl ToString,
     contents: impl Serialize,
     key: Option<&ClusterKey>,
 ) -> Vec<u8> {
@@ -61,7 +61,7 @@ pub(super) fn encode(
 /// Returns the contents, and whether they were encrypted.
 pub(super) fn decode<T: DeserializeOwned>(
     store: StoreId,
-    name: Name,
+    name: impl ToString,
     bytes: &[u8],
     key: Option<&ClusterKey>,
 ) -> Result<(T, bool), Damage> {

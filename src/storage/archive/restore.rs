@@ -10,12 +10,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, stream};
 use openraft::storage::RaftStateMachine;
-use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
+use super::verify::Progress;
 use super::{Archive, ArchiveError, Catalog, Damage, LogName, LogObject, Manifest, Name};
 use crate::consensus::entry_to_openraft;
 use crate::storage::snapshot::{SnapshotReader, encode_head};
@@ -25,11 +24,7 @@ use crate::storage::{
 };
 use crate::types::archive::Point;
 use crate::types::entry_commands::commands_of;
-use crate::types::snapshot_stream::StreamPiece;
 use crate::types::{ClusterId, LogEntry, LogEntryPayload, LogId};
-
-/// The number of objects that are downloaded concurrently.
-const FETCHED_AHEAD: usize = 8;
 
 /// Compacted history is removed after each this many bytes of commands.
 const REMOVAL_INTERVAL_BYTES: usize = 4 << 20;
@@ -61,9 +56,6 @@ pub struct Recovered {
     _directory: TempDir,
 }
 
-/// Receives the number of finished objects and the total.
-type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
-
 impl Target {
     /// Returns how far a point is after the target.
     fn offset(self, point: Point) -> i128 {
@@ -85,10 +77,22 @@ impl Archive {
         scratch: &Path,
         progress: Progress<'_>,
     ) -> Result<Recovered, ArchiveError> {
-        let target = match target {
-            Target::Time(time_ms) => self.entry_at(catalog, time_ms).await?,
-            other => other,
+        let Target::Time(time_ms) = target else {
+            return Box::pin(self.rebuild(catalog, target, scratch, progress)).await;
         };
+        let (target, evidence) = self.entry_at(catalog, time_ms).await?;
+        let recovered = Box::pin(self.rebuild(catalog, target, scratch, progress)).await?;
+        evidence.confirm(&recovered.state.times(), catalog)?;
+        Ok(recovered)
+    }
+
+    async fn rebuild(
+        &self,
+        catalog: &Catalog,
+        target: Target,
+        scratch: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Recovered, ArchiveError> {
         let (base, logs) = self.plan(catalog, target)?;
         let mut recovered = Recovered::empty(scratch, ClusterId(self.store.0), base)?;
         let loaded = recovered
@@ -96,16 +100,41 @@ impl Archive {
             .await;
         let parts = match loaded {
             Ok(parts) => parts,
-            Err(error) => return Err(self.with_earlier_snapshot(error, base).await),
+            Err(error) => {
+                let error = self.with_expiry(error, base).await;
+                return Err(self.with_earlier_snapshot(error, base).await);
+            }
         };
         let replayed = recovered
             .replay(self, &logs, target, &mut |done, logs| progress(parts + done, parts + logs))
             .await;
-        replayed.map_err(|error| with_nearest(error, "", Some(recovered.point)))?;
+        if let Err(error) = replayed {
+            return Err(with_nearest(
+                self.with_expiry(error, base).await,
+                "",
+                Some(recovered.point),
+            ));
+        }
         recovered.state.remove_compacted().await?;
         // The target may lie inside the last object.
         progress(parts + logs.len() as u64, parts + logs.len() as u64);
         Ok(recovered)
+    }
+
+    /// Explains a missing object if its snapshot is gone too. Expiry deletes the snapshot first.
+    async fn with_expiry(&self, error: ArchiveError, base: Point) -> ArchiveError {
+        if matches!(error, ArchiveError::Damaged { reason: Damage::Missing, .. })
+            && let Ok(Catalog { snapshots, .. }) = self.snapshots().await
+            && let Some(next) = snapshots.into_iter().find(|it| *it >= base)
+            && next != base
+        {
+            let reason = format!(
+                "the snapshot of {base} expired during the restore; stop the cluster that writes \
+                 this archive, or raise its backup.archive_keep_s"
+            );
+            return ArchiveError::Unreachable { reason, nearest: Some(next) };
+        }
+        error
     }
 
     /// Adds to the error what can be restored without the snapshot `failed`. A wrong cluster key
@@ -129,34 +158,6 @@ impl Archive {
         with_nearest(error, &advice, others.chains().last().map(|chain| chain.range.to))
     }
 
-    /// Reads and verifies a snapshot's objects.
-    pub async fn verify_snapshot(&self, point: Point) -> Result<(), ArchiveError> {
-        let (manifest, is_sealed) = self.get::<Manifest>(Name::Snapshot(point)).await?;
-        let mut parts = self.fetch_parts(point, manifest.parts, is_sealed);
-        while parts.next().await.transpose()?.is_some() {}
-        Ok(())
-    }
-
-    /// Reads and verifies every object that a restore may need.
-    pub async fn verify(
-        &self,
-        catalog: &Catalog,
-        progress: Progress<'_>,
-    ) -> Result<(), ArchiveError> {
-        let (mut done, all) = (0, (catalog.snapshots.len() + catalog.logs.len()) as u64);
-        for point in &catalog.snapshots {
-            self.verify_snapshot(*point).await?;
-            done += 1;
-            progress(done, all);
-        }
-        let mut logs = self.fetch_logs(catalog.logs.iter().map(|(log, _)| *log).collect(), false);
-        while logs.next().await.transpose()?.is_some() {
-            done += 1;
-            progress(done, all);
-        }
-        Ok(())
-    }
-
     /// Returns the snapshot and the log objects that reach the target.
     fn plan(
         &self,
@@ -178,7 +179,7 @@ impl Archive {
             ))
         })?;
         let (mut logs, mut reached, mut last) = (Vec::new(), base, base.index);
-        for log in catalog.path(base.index) {
+        for log in catalog.replayable(base) {
             if target.offset(Point { index: last, ..reached }) >= 0 {
                 break;
             }
@@ -196,54 +197,13 @@ impl Archive {
                 next.first - 1,
                 self.url_of(Name::Log(*next))
             ))),
+            // The target lies in a gap that no log follows yet.
+            None if catalog.snapshots.last() != Some(&base) => {
+                Err(refused(format!("the entries after {last} are missing from {}", self.url())))
+            }
             None if target == Target::End => Ok((base, logs)),
             None => Err(ArchiveError::PastTheEnd { url: self.url(), nearest: nearest() }),
         }
-    }
-
-    /// Decodes one object at a time, because that takes several times its size in memory.
-    fn fetch<T: DeserializeOwned + Send + 'static>(
-        &self,
-        names: BoxStream<'static, Name>,
-        must_be_sealed: bool,
-    ) -> BoxStream<'_, Result<T, ArchiveError>> {
-        let downloads = names.map(move |name| async move { (name, self.download(name).await) });
-        let decode = move |(name, bytes): (Name, Result<_, ArchiveError>)| async move {
-            match self.decode(name, bytes?).await? {
-                (_, false) if must_be_sealed => Err(self.damaged(name, Damage::NotSealed)),
-                (contents, _) => Ok(contents),
-            }
-        };
-        downloads.buffered(FETCHED_AHEAD).then(decode).boxed()
-    }
-
-    fn fetch_parts(
-        &self,
-        point: Point,
-        parts: u64,
-        must_be_sealed: bool,
-    ) -> BoxStream<'_, Result<Vec<StreamPiece>, ArchiveError>> {
-        self.fetch(
-            stream::iter(0..parts).map(move |it| Name::Part(point, it)).boxed(),
-            must_be_sealed,
-        )
-    }
-
-    fn fetch_logs(
-        &self,
-        logs: Vec<LogName>,
-        must_be_sealed: bool,
-    ) -> BoxStream<'_, Result<(LogName, LogObject), ArchiveError>> {
-        let objects = self.fetch(stream::iter(logs.clone()).map(Name::Log).boxed(), must_be_sealed);
-        let checked = stream::iter(logs).zip(objects).map(move |(name, object)| {
-            let object: LogObject = object?;
-            let is_complete =
-                object.entries.iter().map(|entry| entry.log_id.index).eq(name.first..=name.last);
-            is_complete
-                .then_some((name, object))
-                .ok_or_else(|| self.damaged(Name::Log(name), Damage::LacksEntries))
-        });
-        checked.boxed()
     }
 }
 
@@ -288,7 +248,7 @@ impl Recovered {
         progress: Progress<'_>,
     ) -> Result<u64, ArchiveError> {
         let (base, name) = (self.point, Name::Snapshot(self.point));
-        let (Manifest { mut head, parts }, is_sealed) = archive.get(name).await?;
+        let (Manifest { mut head, parts }, is_sealed) = archive.manifest(base).await?;
         let header = SnapshotReader::open(&head.header[..])
             .map_err(|error| archive.damaged(name, error))?
             .header()
@@ -316,7 +276,8 @@ impl Recovered {
         progress: Progress<'_>,
     ) -> Result<(), ArchiveError> {
         let (is_sealed, mut next) = (self.is_sealed, self.point.index + 1);
-        let mut fetched = archive.fetch_logs(logs.to_vec(), is_sealed).enumerate();
+        let names = Vec::from_iter(logs.iter().copied().map(Name::Log));
+        let mut fetched = archive.fetch(names.into_iter(), is_sealed).enumerate();
         // The entries up to the last point before the target are certain to precede it.
         let certain = logs
             .iter()
@@ -326,8 +287,8 @@ impl Recovered {
             .max()
             .unwrap_or(0);
         let mut pending: Vec<LogEntry> = Vec::new();
-        while let Some((done, object)) = fetched.next().await {
-            let (name, LogObject { entries, marks }) = object?;
+        while let Some((done, (name, object))) = fetched.next().await {
+            let (LogObject { entries, marks }, _) = object?;
             pending.extend(entries.into_iter().filter(|entry| entry.log_id.index >= next));
             for mark in &marks[marks.partition_point(|mark| mark.point.index < next)..] {
                 match target {
@@ -338,13 +299,13 @@ impl Recovered {
                     _ => self.apply_up_to(&mut pending, mark.point.index).await?,
                 }
                 if self.state.hash_at(mark.point.index) != Some(mark.hash) {
-                    return Err(archive.damaged(Name::Log(name), Damage::OtherHash));
+                    return Err(archive.damaged(name, Damage::OtherHash));
                 }
                 self.point = mark.point;
             }
-            next = name.last + 1;
+            next = name.index() + 1;
             let last = match target {
-                Target::End => name.last,
+                Target::End => name.index(),
                 Target::Entry { index, .. } => index,
                 _ => certain,
             };

@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use object_store::ObjectStore;
 
+use super::Response;
+
 /// The object store that every bucket name resolves to.
 pub static STORE: OnceLock<Arc<dyn ObjectStore>> = OnceLock::new();
 
@@ -17,4 +19,8 @@ pub(super) fn open(_bucket: &str) -> Result<Arc<dyn ObjectStore>, NoStore> {
 
 pub(super) fn advice(_error: &object_store::Error) -> Option<&'static str> {
     None
+}
+
+pub(super) fn response(_error: &object_store::Error) -> Response {
+    Response::Final
 }

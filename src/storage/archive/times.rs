@@ -1,25 +1,36 @@
 //! Finds the log index at a time, by the leader's clock that commands carry.
 //!
-//! The times in the names of objects only select which objects are read. Commands before format 5
-//! have no time. Their marks say when one member applied them, which can be long after the write.
-//! So a time among them is refused, unless no revision lies between the marks around it.
+//! [`count_before`] decides, as it does for a running cluster. It must see each jump of a clock,
+//! and the names of objects do not show one that a quiet spell hides. So the log is sampled, and
+//! wherever two samples disagree about the clock, the jump between them is found by bisection.
+//!
+//! Commands before format 5 have no time. Their marks say when one member applied them, which can
+//! be long after the write. So a time among them is refused, unless no revision lies between the
+//! marks around it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Name, Target};
-use crate::machine::times::{DOUBT_MS, SKEW_MAX_MS, Stamp, Unknown, count_before};
+use futures_util::StreamExt;
+
+use super::{Archive, ArchiveError, Catalog, LogObject, Name, Target};
+use crate::machine::times::{DOUBT_MS, SKEW_MAX_MS, Stamp, TimeIndex, Unknown, count_before};
 use crate::types::archive::Point;
 use crate::types::command::wall_time_ms;
 use crate::types::entry_commands::commands_of;
-use crate::types::{LogCommand, LogEntry, LogEntryPayload};
+use crate::types::{LogCommand, LogEntry, LogEntryPayload, Refusal};
 
 /// How many objects on each side of a selected one are read too, as evidence of the clocks.
-const NEIGHBOURS: usize = 4;
+/// Beyond them, the distance doubles from one sample to the next.
+const NEIGHBOURS: usize = 8;
+
+/// The first and the last stamp of each object that was read, by its position in the catalog.
+type Samples = BTreeMap<usize, Option<(Stamp, Stamp)>>;
 
 /// What the objects that were read say about one time. Pure.
 #[derive(Default)]
-struct Evidence {
+pub(super) struct Evidence {
     time_ms: u64,
+    now_ms: u64,
     /// Their positions are log indexes.
     stamps: Vec<Stamp>,
     /// For each stamp, the quiet entries before it.
@@ -51,6 +62,11 @@ pub fn has_commands(entry: &&LogEntry) -> bool {
     matches!(entry.payload, LogEntryPayload::Commands(_))
 }
 
+fn stamp_of(entry: &LogEntry) -> Option<Stamp> {
+    let (wall_ms, replicated_ms) = (time_of(entry)?, replicated_time_of(entry)?);
+    Some(Stamp::new(entry.log_id.index, entry.log_id.term, wall_ms, replicated_ms))
+}
+
 fn first_command(entry: &LogEntry) -> Option<&[u8]> {
     let LogEntryPayload::Commands(commands) = &entry.payload else { return None };
     commands_of(commands).next()?.ok()
@@ -63,33 +79,79 @@ impl Archive {
         &self,
         catalog: &Catalog,
         time_ms: u64,
-    ) -> Result<Target, ArchiveError> {
-        let points = catalog.snapshots.iter().copied().collect();
-        let (mut evidence, mut damage) =
-            (Evidence { time_ms, points, ..Evidence::default() }, None);
-        for log in select(catalog, time_ms) {
-            match self.get::<LogObject>(Name::Log(log)).await {
+    ) -> Result<(Target, Evidence), ArchiveError> {
+        let (points, now_ms) =
+            (catalog.snapshots.iter().copied().collect(), crate::clock::wall_ms());
+        let mut evidence = Evidence { time_ms, now_ms, points, ..Evidence::default() };
+        let (samples, mut unreadable) = (self.sample(catalog, time_ms).await?, None);
+        let mut objects = self.fetch(names(catalog, samples.keys()), false);
+        while let Some((name, read)) = objects.next().await {
+            match read {
                 Ok((object, _)) => evidence.add(&object),
+                Err(error @ ArchiveError::Unavailable { .. }) => return Err(error),
                 // It matters only if the time cannot be found without it.
-                Err(error @ ArchiveError::Damaged { .. }) => {
-                    evidence.skip_to(log.last);
-                    damage.get_or_insert(error);
+                Err(error) => {
+                    evidence.skip_to(name.index());
+                    unreadable.get_or_insert(error);
                 }
-                Err(error) => return Err(error),
             }
         }
         evidence.skip_to(catalog.snapshots.last().map_or(0, |it| it.index));
-        evidence.conclude(catalog, crate::clock::wall_ms()).map_err(|error| damage.unwrap_or(error))
+        let target = evidence.conclude(catalog).map_err(|error| unreadable.unwrap_or(error))?;
+        Ok((target, evidence))
+    }
+
+    /// Reads objects until the clock is steady across every stretch that was not read.
+    async fn sample(&self, catalog: &Catalog, time_ms: u64) -> Result<Samples, ArchiveError> {
+        let (mut samples, mut due) = (Samples::new(), select(catalog, time_ms));
+        while !due.is_empty() {
+            let mut objects = self.fetch::<LogObject>(names(catalog, due.iter()), false);
+            while let Some((at, (_, read))) = due.pop_first().zip(objects.next().await) {
+                let entries = match read {
+                    Err(error @ ArchiveError::Unavailable { .. }) => return Err(error),
+                    read => read.map(|(object, _)| object.entries).unwrap_or_default(),
+                };
+                let last = entries.iter().rev().find_map(stamp_of);
+                samples.insert(at, entries.iter().find_map(stamp_of).zip(last));
+            }
+            due = midpoints(&samples);
+        }
+        Ok(samples)
     }
 }
 
-/// Returns the objects in which the clock passes the time or steps back near it, and the last ones.
-fn select(catalog: &Catalog, time_ms: u64) -> BTreeSet<LogName> {
+fn names<'a>(
+    catalog: &Catalog,
+    positions: impl Iterator<Item = &'a usize>,
+) -> std::vec::IntoIter<Name> {
+    Vec::from_iter(positions.map(|at| Name::Log(catalog.logs[*at].0))).into_iter()
+}
+
+/// Returns the middle of each unread stretch in which the clock or the leader changes.
+fn midpoints(samples: &Samples) -> BTreeSet<usize> {
+    let pairs = samples.iter().zip(samples.iter().skip(1));
+    let middles = pairs.filter_map(|((low, before), (high, after))| {
+        let is_steady = match (before, after) {
+            (Some((_, old)), Some((new, _))) => old.term == new.term && old.is_steady(new),
+            _ => before == after,
+        };
+        (!is_steady && low + 1 < *high).then(|| low.midpoint(*high))
+    });
+    middles.collect()
+}
+
+/// Returns the first samples: around the objects whose names pass the time or step back near it,
+/// and around the end.
+fn select(catalog: &Catalog, time_ms: u64) -> BTreeSet<usize> {
     let (logs, mut selected, mut previous) = (&catalog.logs, BTreeSet::new(), Point::default());
+    let Some(end) = logs.len().checked_sub(1) else { return selected };
     let mut add = |after: Point, last: usize| {
         let first = logs.partition_point(|(log, _)| log.last <= after.index).min(last);
-        let range = first.saturating_sub(NEIGHBOURS)..logs.len().min(last + 1 + NEIGHBOURS);
-        selected.extend(logs[range].iter().map(|(log, _)| *log));
+        selected.extend(first..=last);
+        for distance in (1..NEIGHBOURS).chain((0..usize::BITS).map(|it| 1 << it)) {
+            selected
+                .extend([first.saturating_sub(distance), last.saturating_add(distance).min(end)]);
+        }
     };
     // An object without a mark repeats an earlier point.
     for (at, (log, _)) in logs.iter().enumerate().filter(|(_, (it, _))| it.first <= it.point.index)
@@ -102,11 +164,37 @@ fn select(catalog: &Catalog, time_ms: u64) -> BTreeSet<LogName> {
         }
         previous = log.point;
     }
-    add(previous, logs.len());
+    add(previous, end);
     selected
 }
 
+fn ambiguous(revision: u64) -> String {
+    format!("{}; give a revision instead", Refusal::AmbiguousTime { revision })
+}
+
 impl Evidence {
+    /// Repeats the search with the restored state's times from before the archived log. They show
+    /// a jump that precedes the log.
+    pub(super) fn confirm(&self, times: &TimeIndex, catalog: &Catalog) -> Result<(), ArchiveError> {
+        let Some(first) = self.stamps.first() else { return Ok(()) };
+        let start_ms =
+            first.replicated_ms.saturating_sub(first.last_ms - first.first_ms + SKEW_MAX_MS);
+        let earlier = Vec::from_iter(
+            times.stamps.iter().copied().take_while(|it| it.replicated_ms < start_ms),
+        );
+        let search = |stamps: &[Stamp]| count_before(stamps, self.time_ms, self.now_ms);
+        match search(&[&earlier[..], &self.stamps].concat()) {
+            Ok(count) if Ok(count.saturating_sub(earlier.len())) == search(&self.stamps) => Ok(()),
+            Err(Unknown::Inside(_)) => Ok(()),
+            Ok(count) | Err(Unknown::Jump(count)) => Err(ArchiveError::Unreachable {
+                reason: ambiguous(
+                    earlier.iter().take(count.max(1)).next_back().map_or(0, |it| it.position),
+                ),
+                nearest: catalog.snapshots.first().copied(),
+            }),
+        }
+    }
+
     /// Objects must be added in the order of their last entries.
     fn add(&mut self, object: &LogObject) {
         self.points.extend(object.marks.iter().map(|mark| mark.point));
@@ -114,14 +202,9 @@ impl Evidence {
         for entry in object.entries.iter().filter(|entry| entry.log_id.index > read) {
             let index = entry.log_id.index;
             self.skip_to(index - 1);
-            if let Some((wall_ms, replicated_ms)) = time_of(entry).zip(replicated_time_of(entry)) {
+            if let Some(stamp) = stamp_of(entry) {
                 let reached_ms = self.stamps.last().map_or(0, |last| last.replicated_ms);
-                self.push(Stamp::new(
-                    index,
-                    entry.log_id.term,
-                    wall_ms,
-                    replicated_ms.max(reached_ms),
-                ));
+                self.push(Stamp { replicated_ms: stamp.replicated_ms.max(reached_ms), ..stamp });
             }
             match has_commands(&entry) {
                 true => self.skip_to(index),
@@ -154,8 +237,8 @@ impl Evidence {
         }
     }
 
-    fn conclude(&self, catalog: &Catalog, now_ms: u64) -> Result<Target, ArchiveError> {
-        let found = count_before(&self.stamps, self.time_ms, now_ms);
+    fn conclude(&self, catalog: &Catalog) -> Result<Target, ArchiveError> {
+        let found = count_before(&self.stamps, self.time_ms, self.now_ms);
         let (Ok(count) | Err(Unknown::Inside(count) | Unknown::Jump(count))) = found;
         let (before, quiet) =
             (self.stamps[..count].last(), *self.quiet_before.get(count).unwrap_or(&self.quiet));
@@ -174,10 +257,7 @@ impl Evidence {
             Ok(Target::Entry { index, time_ms: time_ms.min(self.time_ms) })
         };
         match (before, low, high) {
-            _ if found.is_err() => refused(format!(
-                "that time is ambiguous, because a leader's clock jumped after revision {}; give a revision instead",
-                low.or(high).map_or(0, |it| it.revision)
-            )),
+            _ if found.is_err() => refused(ambiguous(low.or(high).map_or(0, |it| it.revision))),
             (Some(before), ..) if certain >= quiet.from => {
                 entry(quiet.to, before.last_ms.saturating_add(1))
             }

@@ -39,6 +39,8 @@ pub enum Refusal {
     Repeated,
     /// The leader's scan for a write no longer fits the state, so it prepares the write again.
     Outdated,
+    /// The revision at a time depends on which of two clocks was right.
+    AmbiguousTime { revision: u64 },
     /// The node knows no leader.
     NoLeader,
     /// The leader does not reach a majority.
@@ -70,6 +72,9 @@ impl Refusal {
                 "the write is waiting for other writes to its ranges, or for large deletes"
                     .to_owned()
             }
+            Self::AmbiguousTime { revision } => format!(
+                "that time is ambiguous, because a leader's clock jumped after revision {revision}"
+            ),
             Self::NoLeader => "no leader is known".to_owned(),
             Self::NoQuorum => "no quorum responded".to_owned(),
             Self::FullWithoutQuorum => {

@@ -19,6 +19,7 @@ impl From<Refusal> for RequestError {
             | Refusal::FullWithoutQuorum
             | Refusal::Stale { .. } => Self::Unavailable { reason },
             Refusal::Importing
+            | Refusal::AmbiguousTime { .. }
             | Refusal::CannotVote { .. }
             | Refusal::CannotWrite { .. }
             | Refusal::LosesQuorum { .. } => Self::Refused { reason },
@@ -83,6 +84,7 @@ impl Refusal {
             Self::Importing,
             Self::Repeated,
             Self::Outdated,
+            Self::AmbiguousTime { revision: first },
             Self::NoLeader,
             Self::NoQuorum,
             Self::FullWithoutQuorum,
@@ -130,6 +132,10 @@ mod tests {
                 unavailable(
                     "the write is waiting for other writes to its ranges, or for large deletes",
                 ),
+            ),
+            (
+                Refusal::AmbiguousTime { revision: 6 },
+                refused("that time is ambiguous, because a leader's clock jumped after revision 6"),
             ),
             (Refusal::NoLeader, unavailable("no leader is known")),
             (Refusal::NoQuorum, unavailable("no quorum responded")),

@@ -7,6 +7,7 @@ use object_store::RetryError;
 use object_store::client::HttpError;
 
 use crate::net::tls::TlsFileError;
+use crate::storage::archive::Response;
 
 /// Why the environment gives no client.
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +22,12 @@ pub enum SetupError {
          docs/operations/archive.md"
     )]
     NoCredentials,
+    #[error(
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI needs its token in a file; write the value of \
+         AWS_CONTAINER_AUTHORIZATION_TOKEN to one, without a newline, and name it in \
+         AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
+    )]
+    NoTokenFile,
     #[error(transparent)]
     Tls(#[from] TlsFileError),
     #[error(transparent)]
@@ -32,12 +39,7 @@ pub fn advice(error: &object_store::Error) -> Option<&'static str> {
     if cause::<HttpError>(error).is_some() {
         return Some("the server cannot be reached; check the network and AWS_ENDPOINT_URL");
     }
-    let response = cause::<RetryError>(error)?;
-    let code = response.body().and_then(|body| body.split_once("<Code>")?.1.split('<').next());
-    Some(match (code.unwrap_or_default(), response.status().map(|it| it.as_u16())) {
-        ("InvalidObjectState", _) => {
-            "it is in cold storage such as Glacier; restore the archive's objects from there first"
-        }
+    Some(match code_and_status(error)? {
         (code, _) if code.starts_with("KMS.") => "check the bucket's KMS key",
         ("NoSuchBucket", _) => "the bucket does not exist",
         ("RequestTimeTooSkewed", _) => "check this machine's clock",
@@ -46,6 +48,24 @@ pub fn advice(error: &object_store::Error) -> Option<&'static str> {
         ("AuthorizationHeaderMalformed", _) | (_, None | Some(300..400)) => "check AWS_REGION",
         _ => return None,
     })
+}
+
+/// Classifies a failed request.
+pub(in crate::storage::archive) fn response(error: &object_store::Error) -> Response {
+    match code_and_status(error) {
+        _ if cause::<HttpError>(error).is_some() => Response::NotReached,
+        Some(("InvalidObjectState", _)) => Response::Cold,
+        Some(("NoSuchKey" | "NoSuchBucket", _)) => Response::Final,
+        Some((_, Some(404))) => Response::NotReached,
+        Some((_, Some(408 | 429 | 500 | 502..))) => Response::TryAgain,
+        _ => Response::Final,
+    }
+}
+
+fn code_and_status(error: &object_store::Error) -> Option<(&str, Option<u16>)> {
+    let response = cause::<RetryError>(error)?;
+    let code = response.body().and_then(|body| body.split_once("<Code>")?.1.split('<').next());
+    Some((code.unwrap_or_default(), response.status().map(|it| it.as_u16())))
 }
 
 /// Returns the first cause of an error that has the type `E`.

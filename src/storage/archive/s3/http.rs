@@ -16,9 +16,8 @@ use object_store::client::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::patient::Patient;
+use super::dial::dial;
 use super::proxy;
-use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsClient, TlsError, configure_socket};
 use crate::storage::archive::OBJECT_BYTES_MAX;
 use crate::sync::Mutex;
@@ -38,8 +37,6 @@ type Failure = Box<dyn Error + Send + Sync>;
 pub(super) struct Connector {
     /// `None` if the system has no CA bundle.
     pub(super) tls: Option<TlsClient>,
-    /// Makes the clients [`Patient`].
-    pub(super) report_retry: Option<fn(&str)>,
 }
 
 struct Pool {
@@ -56,11 +53,7 @@ struct Link {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = HttpClient::new(Pool { tls: self.tls.clone(), idle: Mutex::default() });
-        Ok(match self.report_retry {
-            Some(report) => HttpClient::new(Patient::new(client, report)),
-            None => client,
-        })
+        Ok(HttpClient::new(Pool { tls: self.tls.clone(), idle: Mutex::default() }))
     }
 }
 
@@ -113,11 +106,7 @@ impl Pool {
     }
 
     async fn connect(&self, address: String, has_tls: bool) -> Result<Link, Failure> {
-        let socket = if has_tls {
-            proxy::connect(&address).await?
-        } else {
-            TcpStream::connect(&address).await?
-        };
+        let socket = if has_tls { proxy::connect(&address).await? } else { dial(&address).await? };
         configure_socket(&socket, Some(SILENCE_MAX))?;
         let stream = match &self.tls {
             _ if !has_tls => Stream::Plain(socket),

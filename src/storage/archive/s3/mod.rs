@@ -1,9 +1,9 @@
 //! An S3 client from the `AWS_*` variables.
 
 mod checksum;
+mod dial;
 mod error;
 mod http;
-mod patient;
 mod proxy;
 
 use std::env;
@@ -16,7 +16,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use self::checksum::OptionalChecksum;
-pub(super) use self::error::{SetupError, advice};
+pub(super) use self::error::{SetupError, advice, response};
 use self::http::Connector;
 use crate::net::TlsClient;
 use crate::net::tls::{EtcdPeerFiles, system_ca};
@@ -30,19 +30,19 @@ const CREDENTIAL_SOURCES: [&[Key]; 5] = [
     &[Key::MetadataEndpoint],
 ];
 
-pub(super) fn open(bucket: &str) -> Result<impl ObjectStore + use<>, SetupError> {
-    open_with(bucket, None)
-}
+/// How long the library repeats a request. It does not sign it again, and renews credentials five
+/// minutes before they expire.
+const SIGNATURE_REUSE_MAX: Duration = Duration::from_secs(60);
 
-/// With `report_retry`, requests are retried for minutes, and it receives messages about that.
-pub(super) fn open_with(
-    bucket: &str,
-    report_retry: Option<fn(&str)>,
-) -> Result<impl ObjectStore + use<>, SetupError> {
+pub(super) fn open(bucket: &str) -> Result<impl ObjectStore + use<>, SetupError> {
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(2), ..BackoffConfig::default() };
     let builder = with_bucket(from_environment()?, bucket)
-        .with_http_connector(Connector { tls: load_tls()?, report_retry })
-        .with_retry(RetryConfig { backoff, ..RetryConfig::default() });
+        .with_http_connector(Connector { tls: load_tls()? })
+        .with_retry(RetryConfig {
+            backoff,
+            retry_timeout: SIGNATURE_REUSE_MAX,
+            ..RetryConfig::default()
+        });
     let with_checksum = match builder.get_config_value(&Key::Checksum) {
         Some(_) => builder.clone(),
         None => builder.clone().with_checksum_algorithm(Checksum::SHA256),
@@ -102,7 +102,10 @@ fn from_environment() -> Result<AmazonS3Builder, SetupError> {
         .iter()
         .any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some()))
     {
-        return Err(SetupError::NoCredentials);
+        return Err(match builder.get_config_value(&Key::ContainerCredentialsFullUri) {
+            Some(_) => SetupError::NoTokenFile,
+            None => SetupError::NoCredentials,
+        });
     }
     Ok(builder)
 }

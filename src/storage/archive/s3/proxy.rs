@@ -6,6 +6,7 @@ use std::{env, io};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::dial::dial;
 use crate::net::socket::TcpStream;
 
 /// The limit on the proxy's response to `CONNECT`.
@@ -14,7 +15,7 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 /// Connects to a TLS server at `HOST:PORT`, through the proxy if there is one for it.
 pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
     let proxy = select(&variable("HTTPS_PROXY"), &variable("NO_PROXY"), address)?;
-    let Some(proxy) = proxy else { return TcpStream::connect(address).await };
+    let Some(proxy) = proxy else { return dial(address).await };
     tunnel(&proxy, address).await.map_err(|error| {
         io::Error::other(format!("proxy {}: {error}; check HTTPS_PROXY and NO_PROXY", proxy.uri()))
     })
@@ -43,7 +44,7 @@ fn select(proxy: &str, exempt: &str, address: &str) -> io::Result<Option<Interce
 
 async fn tunnel(proxy: &Intercept, address: &str) -> io::Result<TcpStream> {
     let (host, port) = (proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16());
-    let mut socket = TcpStream::connect(&format!("{host}:{}", port.unwrap_or(80))).await?;
+    let mut socket = dial(&format!("{host}:{}", port.unwrap_or(80))).await?;
     let credentials = proxy.basic_auth().and_then(|it| it.to_str().ok());
     let header = credentials.map_or(String::new(), |it| format!("Proxy-Authorization: {it}\r\n"));
     let request = format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{header}\r\n");
