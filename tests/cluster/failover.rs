@@ -1,8 +1,10 @@
 //! Node failures under load: no acknowledged write is lost, and the cluster keeps serving.
 
+use std::time::Duration;
+
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::{Cluster, Load, chainfire, dump};
+use crate::cluster::harness::{Cluster, FailpointHolds, Load, chainfire, dump, sleep_for};
 
 const WRITERS: usize = 16;
 
@@ -30,6 +32,37 @@ async fn a_leader_killed_under_load_loses_nothing_and_comes_back() {
     let restarted = dump(&cluster.client_of(leader)).await.expect("the restarted node responds");
     let on_leader = dump(&cluster.client_of(successor)).await.expect("the leader responds");
     assert_eq!(restarted, on_leader);
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
+async fn a_voter_that_is_slow_to_save_its_vote_elects_a_candidate_with_a_fast_disk() {
+    let mut cluster = Cluster::start(3);
+    let client = cluster.client();
+    cluster.nodes[0].kill();
+    client.put("missed", "so that the slow voter cannot win").await.expect("written");
+    let leader = cluster.leader().await;
+    cluster.nodes[leader].kill();
+    let holds = FailpointHolds::new(cluster.directory());
+    holds.attach(&mut cluster.nodes[0]);
+    holds.hold("log.save_vote");
+    cluster.nodes[0].start();
+    let delay_every_vote = async {
+        loop {
+            holds.wait_reached("log.save_vote").await;
+            sleep_for(Duration::from_secs(2)).await;
+            holds.hold("log.after_vote");
+            holds.release("log.save_vote");
+            holds.wait_reached("log.after_vote").await;
+            holds.hold("log.save_vote");
+            holds.release("log.after_vote");
+        }
+    };
+    tokio::select! {
+        () = delay_every_vote => {}
+        _ = eventually("a write", async || client.put("elected", "v").await.ok()) => {}
+    }
 }
 
 /// Neither the old leader nor the other follower campaigns against the chosen successor.

@@ -35,7 +35,7 @@ impl Election {
     /// Returns whether a candidate would get this node's vote.
     pub async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.check_votes_for(request.last_log_id)?;
-        if self.has_live_leader(&request.vote).await {
+        if self.is_saving_vote_for(&request.vote) || self.has_live_leader(&request.vote).await {
             return Ok(self.vote_refused());
         }
         self.engine.raft().pre_vote(vote_request(request)).await.map_err(stopped).map(vote_response)
@@ -61,6 +61,14 @@ impl Election {
         );
         let outcome = self.engine.raft().handle_transfer_leader(request).await.map_err(stopped)?;
         Ok(outcome.is_ok())
+    }
+
+    /// Returns whether the candidate is about to get this node's vote. A pre-vote would arrive
+    /// together with that vote, and make it abandon the term that it can win.
+    fn is_saving_vote_for(&self, candidate: &Vote) -> bool {
+        let saving = *self.engine.log().saving_vote().borrow();
+        saving.is_some_and(|(vote, _)| vote.leader_id().voted_for == candidate.node_id)
+            && !planted(Fault::ElectionIgnoresDisk)
     }
 
     fn vote_refused(&self) -> VoteResponse {

@@ -47,6 +47,10 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
+/// How long a voter may take to save its vote. Its disk may be much slower than the candidate's, and
+/// openraft counts a late vote as long as the term is the same.
+const VOTE_SAVE_MAX: Duration = Duration::from_secs(10);
+
 /// The pause after a snapshot could not be sent or installed.
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The additional pause if the follower is out of space. Each attempt opens a new export.
@@ -215,7 +219,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: raft::VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<raft::VoteResponse<TypeConfig>> {
-        let reply = self.lane(Lane::Control).vote(vote_request(&rpc), option.hard_ttl()).await;
+        let saving = VOTE_SAVE_MAX * u32::from(!planted(Fault::ElectionIgnoresDisk));
+        let timeout = option.hard_ttl() + saving;
+        let reply = self.lane(Lane::Control).vote(vote_request(&rpc), timeout).await;
         reply.map(vote_response).map_err(failed)
     }
 
