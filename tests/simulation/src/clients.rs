@@ -1,7 +1,8 @@
 //! The clients of a run: the torture tests' workloads, and probes for the liveness check.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chainfire::Client;
@@ -14,10 +15,10 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
-use crate::plan::Plan;
+use crate::plan::{Kind, Plan};
 use crate::progress::Waiting;
 use crate::system::executor::Executor;
-use crate::system::{Nanos, scheduler};
+use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
 use crate::timeline::count;
 
 /// Each lock client has its own machine, so that it can be paused while it holds a lock.
@@ -29,6 +30,9 @@ const BULK_EVERY: Duration = Duration::from_millis(200);
 /// The total size of the large values. It is below the smallest quota.
 const BULK_BYTES: usize = 800_000;
 const PRELOADED_VALUE_BYTES: usize = 128 << 10;
+
+/// The waits of the workloads' clients that must make progress, by client ID.
+static WAITING: Mutex<BTreeMap<u32, Waiting>> = Mutex::new(BTreeMap::new());
 
 /// When the probes last succeeded.
 #[derive(Default)]
@@ -48,6 +52,7 @@ pub struct Probes {
 pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot::Receiver<()>>) {
     let (plan, endpoints, executor) = (&cluster.plan, &cluster.endpoints, &mut cluster.executor);
     let _ = endpoints.world.pause_machine.set(pause_machine);
+    let _ = endpoints.world.on_success.set(record_success);
     let mut last_id = 0;
     let mut new_worker =
         |executor: &Executor, workload, pin, timeout_ms, attempt_ms, rng: &mut Rng| {
@@ -91,7 +96,11 @@ pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot:
             let mut worker = new_worker(executor, workload, pin, 3_000, attempt_ms, rng);
             worker.cancels = workload == Workload::Set && place == 1;
             let machine = if workload == Workload::Lock { plan.slots + 1 + place } else { 0 };
-            running.push(executor.spawn(machine, work(worker)));
+            // These wait for a faulty node, give up on purpose, or wait for a lease or a lock.
+            let may_fail = pin.is_some() || worker.cancels;
+            let may_wait = matches!(workload, Workload::Lease | Workload::Lock);
+            let must_progress = is_fast(plan) && !may_fail && !may_wait;
+            running.push(executor.spawn(machine, work(worker, must_progress)));
         }
     }
     if plan.bulk_bytes > 0 {
@@ -131,23 +140,29 @@ fn pause_machine(time: Duration) {
     });
 }
 
-/// Runs a workload, and reports how long its client goes without a success.
-async fn work(worker: Worker) {
-    // These wait for a faulty node, give up on purpose, or wait for a lease or a lock.
-    if worker.pin.is_some()
-        || worker.cancels
-        || matches!(worker.workload, Workload::Lease | Workload::Lock)
-    {
-        return worker.run().await;
+/// Returns whether the short timeouts of the workloads suffice. A write may take longer behind slow
+/// disks or links, and while it waits for space.
+fn is_fast(plan: &Plan) -> bool {
+    let slow = [Kind::SlowDisk, Kind::Delay, Kind::DelayAccepted, Kind::DelayDialed];
+    plan.sync_time < 500 * MILLISECOND && plan.bulk_bytes == 0 && !plan.has(&slow, 5 * SECOND)
+}
+
+/// Runs a workload. With `must_progress`, its client may not go long without a success.
+async fn work(worker: Worker, must_progress: bool) {
+    let id = worker.id;
+    if must_progress {
+        WAITING.lock().expect("not poisoned").insert(id, begin_wait(id));
     }
-    let name = format!("client {} ({:?})", worker.id, worker.workload);
-    let mut waiting = Waiting::begin(&name);
-    let observe = |round: &[Op]| {
-        if round.iter().any(|op| op.outcome == Outcome::Ok || lacked_space(op)) {
-            waiting = Waiting::begin(&name);
-        }
-    };
-    worker.run_observed(observe).await;
+    worker.run().await;
+    WAITING.lock().expect("not poisoned").remove(&id);
+}
+
+fn record_success(id: u32) {
+    WAITING.lock().expect("not poisoned").entry(id).and_modify(|it| *it = begin_wait(id));
+}
+
+fn begin_wait(id: u32) -> Waiting {
+    Waiting::begin(&format!("client {id}"))
 }
 
 fn lacked_space(op: &Op) -> bool {

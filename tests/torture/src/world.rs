@@ -25,6 +25,8 @@ pub struct World {
     pub preloaded: AtomicU64,
     /// Set by the simulation: pauses the caller's machine once the caller yields.
     pub pause_machine: OnceLock<fn(Duration)>,
+    /// Set by the simulation: is called with the ID of a client whose request has succeeded.
+    pub on_success: OnceLock<fn(u32)>,
 }
 
 pub type SharedWorld = Arc<World>;
@@ -48,6 +50,7 @@ impl World {
             no_history_reads,
             preloaded: AtomicU64::new(0),
             pause_machine: OnceLock::new(),
+            on_success: OnceLock::new(),
         })
     }
 

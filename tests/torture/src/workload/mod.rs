@@ -64,17 +64,11 @@ impl Worker {
     }
 
     /// Works until the run stops, and then adds its operations to the history.
-    pub async fn run(self) {
-        self.run_observed(|_| {}).await;
-    }
-
-    /// Like [`Self::run`], and passes the operations of each round to `observe`.
-    pub async fn run_observed(mut self, mut observe: impl FnMut(&[Op])) {
+    pub async fn run(mut self) {
         // Spread the starts.
         let first = self.rng.below(200);
         tokio::time::sleep(Duration::from_millis(first)).await;
         while !self.world.stopped() {
-            let earlier = self.log.len();
             match self.workload {
                 Workload::Register => self.register().await,
                 Workload::Set => self.set().await,
@@ -83,7 +77,6 @@ impl Worker {
                 Workload::Lease => self.lease().await,
                 Workload::Lock => self.lock().await,
             }
-            observe(&self.log[earlier..]);
             let think = self.rng.between(self.think_us / 2, self.think_us * 3 / 2);
             tokio::time::sleep(Duration::from_micros(think)).await;
         }

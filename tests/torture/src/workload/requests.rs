@@ -76,6 +76,9 @@ impl Worker {
         if op.outcome == Outcome::Ok && op.kind != Kind::Historic {
             self.world.last_revision.fetch_max(op.revision, Ordering::Relaxed);
         }
+        if let Some(report) = self.world.on_success.get().filter(|_| result.is_ok()) {
+            report(self.id);
+        }
         // If the pinned node restarted meanwhile, it is unknown which process responded.
         if self.world.process(self.pin) != op.process {
             op.process = NO_PROCESS;
