@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the node stops | always, at once |
 //! | it has fallen behind | unless the stream reports no data from the store |
-//! | it cannot reach a quorum | unless the client prefers to wait for one |
+//! | it cannot reach a quorum | unless the client prefers to wait for one, and the cluster is not read-only |
 //!
 //! The only member of a cluster keeps its streams until it stops, because its clients have no other
 //! node to move to.
@@ -46,6 +46,13 @@ impl Backend {
                 Some(StreamFault::Stopping) => return StreamFault::Stopping,
                 Some(StreamFault::Behind) if ends_on != EndsOn::Stop => fault,
                 Some(StreamFault::NoQuorum) if ends_on == EndsOn::AnyFault => fault,
+                // On the way back, the other members now run etcd, so no quorum will return.
+                Some(StreamFault::NoQuorum)
+                    if ends_on == EndsOn::Lag
+                        && self.raft.node_registry().borrow().etcd.is_read_only =>
+                {
+                    fault
+                }
                 _ => None,
             };
             if let Some(fault) = due.filter(|_| self.has_other_members()) {

@@ -20,6 +20,7 @@ use crate::cli::terminal::{Progress, Terminal};
 use crate::etcd::database::{
     AccessOptions, AccessReport, Authentication, Database, DatabaseError, Omitted, Report,
 };
+use crate::sha256::{Hashed, Sha256};
 use crate::storage::SnapshotFile;
 
 /// etcd's default for `--quota-backend-bytes`.
@@ -98,19 +99,20 @@ pub(super) fn write(
     // Remove the partial output of an earlier attempt.
     let _ = fs::remove_file(&partial);
     let written = write_staged(&mut database, &partial).map_err(failed);
-    written.and_then(|()| output.publish(&partial)).inspect_err(|_| {
-        let _ = fs::remove_file(&partial);
-    })?;
+    let digest =
+        written.and_then(|digest| output.publish(&partial).map(|()| digest)).inspect_err(|_| {
+            let _ = fs::remove_file(&partial);
+        })?;
     warnings(database.report()).iter().for_each(|warning| terminal.warn(warning));
     // With the token of an earlier cluster, the restored members would get its IDs, and follow any
     // etcd that is left of it.
     let token = format!("restored-{:08x}", crate::entropy::draw::<u32>());
     if output.is_stream() {
-        let commands = way_back.map(|it| it.commands("for-etcd.db", &token));
+        let commands = way_back.map(|it| it.commands("for-etcd.db", &digest, &token));
         return Ok(io::stderr().write_all(commands.unwrap_or_default().as_bytes())?);
     }
     let path = output.path().display().to_string();
-    let commands = way_back.map(|it| it.commands(&path, &token));
+    let commands = way_back.map(|it| it.commands(&path, &digest, &token));
     print_summary(
         global,
         &ConvertedJson { path, token, commands, report: database.report() },
@@ -118,13 +120,17 @@ pub(super) fn write(
     )
 }
 
-fn write_staged(database: &mut Database, path: &Path) -> Result<(), DatabaseError> {
+/// Returns the SHA-256 hash of the file.
+fn write_staged(database: &mut Database, path: &Path) -> Result<[u8; 32], DatabaseError> {
     let file = open_staged(path)?;
     let mut progress = Progress::start("bytes written", Some(database.report().size_bytes));
     let counted = ProgressWriter { file: &file, progress: &mut progress };
-    database.write(BufWriter::with_capacity(BUFFER_BYTES, counted))?;
+    let mut hashed = Hashed { output: counted, hash: Sha256::new() };
+    database.write(BufWriter::with_capacity(BUFFER_BYTES, &mut hashed))?;
+    let digest = hashed.hash.finish();
     progress.finish();
-    Ok(file.sync_all()?)
+    file.sync_all()?;
+    Ok(digest)
 }
 
 struct ProgressWriter<'a> {

@@ -1,7 +1,7 @@
 //! The shell commands that put etcd back on the hosts of a cluster under `chainfire etcd`.
 //!
-//! They restore first and delete nothing of the old member. They work inside its directories, which
-//! may be the roots of volumes and may hold the operator's own files.
+//! They verify the file and restore it first, and delete nothing of the old member. They work
+//! inside its directories, which may be the roots of volumes and may hold the operator's own files.
 
 use futures_util::future::join_all;
 
@@ -68,7 +68,8 @@ impl WayBack {
     }
 
     /// Returns a shell function, and its call for each host. `token` must need no quotes.
-    pub(super) fn commands(&self, file: &str, token: &str) -> String {
+    pub(super) fn commands(&self, file: &str, sha256: &[u8; 32], token: &str) -> String {
+        let digest = super::file::hex(sha256);
         let (file, voters) = (word(file), self.hosts.iter().filter(|it| it.is_voter));
         let list =
             voters.flat_map(|it| it.peer_urls.iter().map(|url| format!("{}={url}", it.name)));
@@ -80,7 +81,10 @@ impl WayBack {
         let names = names.join(" \\\n        ");
         let warning = match self.is_read_only {
             true => "",
-            false => "# The cluster was not read-only, so this discards every later write.\n",
+            false => {
+                "# The cluster was not read-only, so this discards every later write. Stop Chainfire\n\
+                 # on all hosts before you start etcd on any.\n"
+            }
         };
         let calls = String::from_iter(self.hosts.iter().map(Host::call));
         format!(
@@ -89,6 +93,10 @@ impl WayBack {
 {warning}go_back() (
     token={token} data=${{3:?give the data directory}} wal=${{4-}}
     if [ -e "$data/$token/done" ]; then echo "already restored" >&2; exit 1; fi
+    digest=$({{ sha256sum 2>/dev/null || shasum -a 256; }} <{file}) || exit
+    if [ "${{digest%% *}}" != {digest} ]; then
+        echo {file} "is not the file that was saved with these commands; copy it again" >&2; exit 1
+    fi
     for it in "$data" ${{wal:+"$wal"}}; do
         ls "$it" >/dev/null && mkdir -p "$it/$token/old" && rm -rf "$it/$token/new" || exit
     done
