@@ -63,7 +63,8 @@ pub(super) async fn follow(
                         .for_each(|it| tls.set_plain(it, urls.allows_plain()));
                 }
             }
-            if has_moved {
+            // A member that has no data yet keeps the addresses with which it was invited.
+            if has_moved && !addrs.borrow().is_empty() {
                 let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
                 let save =
                     move || is_initialized(&data_dir).then(|| PeerBook::write(&data_dir, &listed));

@@ -95,6 +95,12 @@ pub enum Query {
         log: Rank,
         after: u64,
     },
+    /// Asks how far its files reach, and for its last committed entry up to this index.
+    Extent {
+        committed: u64,
+    },
+    /// Asks for etcd's hash of its database.
+    Hash(Span),
 }
 
 /// The answer to the [`Query`] of the same name.
@@ -103,6 +109,31 @@ pub enum Answer {
     State(MemberState),
     Log(Checkpoint, LogEnd),
     Requests(RequestPage),
+    Extent(Extent, Option<Anchor>),
+    Hash(Option<u32>),
+}
+
+/// How far a member's files reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Extent {
+    /// The last entry that the member knows to be committed, or zeros.
+    pub committed: LogId,
+    /// The last entry that its database has.
+    pub applied_index: u64,
+    pub span: Span,
+}
+
+/// The history from a compacted revision, which may be 0, up to a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Span {
+    pub compacted: u64,
+    pub revision: u64,
+}
+
+impl Span {
+    pub fn contains(self, other: Self) -> bool {
+        [self.compacted, other.compacted, other.revision, self.revision].is_sorted()
+    }
 }
 
 /// A replaced member, whether or not it counts towards the majority yet.

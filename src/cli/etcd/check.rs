@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytesize::ByteSize;
@@ -17,7 +18,7 @@ use crate::cli::transfer::etcd::download_from;
 use crate::config::{EtcdMode, NodeConfig};
 use crate::etcd::database::convert::{ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
-use crate::node::takeover::forecast::{Forecast, REMOVED, Runs};
+use crate::node::takeover::forecast::{Findings, Forecast, REMOVED, Runs};
 use crate::node::takeover::source;
 use crate::storage::directory::holds_data;
 use crate::storage::directory::takeover::{check_names, comes_from_etcd, has_etcd_data, progress};
@@ -126,8 +127,11 @@ impl Check<'_> {
             self.problems.extend(self.runtime.block_on(self.forecast.objection_to_force(&etcd)));
             etcd.remove_other_members();
         }
+        let etcd = Arc::new(etcd);
+        // During the conversion, the others might compact the revision that is compared.
+        let found = self.runtime.block_on(self.forecast.cluster(&etcd, self.is_running));
         self.convert(&source::source_of(&etcd))?;
-        Ok(self.cluster(&etcd)?)
+        Ok(self.cluster(&etcd, found)?)
     }
 
     fn snapshot_only(&mut self) -> Result<(), CommandError> {
@@ -196,9 +200,10 @@ impl Check<'_> {
         self.print("limit", format!("{limit}, by the quota and {free} of free space"))
     }
 
-    /// Asks the other members, and prints the plan unless there is a problem.
-    fn cluster(&mut self, etcd: &MemberDirectory) -> io::Result<()> {
-        let found = self.runtime.block_on(self.forecast.cluster(etcd, self.is_running));
+    /// Prints what the other members have answered, and the plan unless there is a problem.
+    fn cluster(&mut self, etcd: &MemberDirectory, found: Findings) -> io::Result<()> {
+        found.confirmations.iter().try_for_each(|it| self.print("same data", it))?;
+        self.warnings.extend(found.warnings);
         self.problems.extend(found.problems);
         if !self.problems.is_empty() {
             return Ok(());

@@ -72,14 +72,14 @@ impl Running {
         let peers = peers.collect();
         self.enter_cluster().await?;
         self.advertise_urls();
-        #[cfg(feature = "etcd")]
-        let etcd = self.serve_etcd(listeners.etcd, &api);
         let readiness = self.readiness();
         let probes = listeners.metrics.into_iter().map(|it| self.serve_probes(it, &readiness));
         let probes: Vec<_> = probes.collect();
         let http = self.serve_http(listeners.http, front_end(FrontEndCalls::HTTP), readiness);
         let clients = server::serve(listeners.client, store(), limits, budget, requests);
         self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().run_upkeep_loop());
+        #[cfg(feature = "etcd")]
+        let etcd = Box::pin(self.relay_and_serve_etcd(listeners.etcd, &api)).await;
         let endpoints = self.endpoints(&http, probes.first());
         let shutdown_max = Duration::from_millis(config.limits.shutdown_timeout_ms);
         let Self { prepared: Prepared { metrics, lifetime, .. }, storage, actors, .. } = self;
@@ -290,6 +290,34 @@ impl Running {
             mode,
             metrics: metrics.clone(),
         })
+    }
+
+    /// A member that has no data yet after a takeover first forwards its clients to one that has.
+    #[cfg(feature = "etcd")]
+    async fn relay_and_serve_etcd(
+        &self,
+        listeners: Vec<Listener>,
+        api: &Arc<Api>,
+    ) -> Vec<EtcdServer> {
+        use crate::node::takeover::relay::{Relay, wait_until_ready};
+
+        let Prepared { config, certificates, lifetime, .. } = &self.prepared;
+        let has_data = self.storage.state.node_registry().borrow().last_node_id > 0;
+        if has_data || !comes_from_etcd(&config.data_dir) {
+            return self.serve_etcd(listeners, api);
+        }
+        let (tls, identity) = (certificates.to_peers.as_ref(), self.storage.directory.identity());
+        let mut ready = Box::pin(wait_until_ready(&self.actors.handles, &lifetime.exit));
+        let relay = tokio::select! {
+            relay = Box::pin(Relay::find(config, tls, identity)) => relay,
+            () = &mut ready => None,
+        };
+        let Some(relay) = relay else { return self.serve_etcd(listeners, api) };
+        let (relayed, others): (Vec<_>, _) = listeners.into_iter().partition(|it| relay.covers(it));
+        let mut servers = self.serve_etcd(others, api);
+        relay.run(&relayed, ready).await;
+        servers.extend(self.serve_etcd(relayed, api));
+        servers
     }
 
     #[cfg(feature = "etcd")]

@@ -9,7 +9,10 @@
 //!
 //! # On failure
 //! If another member's log cannot be used, this member finishes with its own. That member converts
-//! its own database anyway, so the changeover only takes longer.
+//! its own database anyway, so the changeover only takes longer. But if the replay ends at another
+//! revision than that database, one of the two lacks writes. This member then offers nothing, so that
+//! the other waits for a third voter to confirm its data. It does not exit, because a restart would
+//! forget the evidence.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -53,6 +56,8 @@ enum UnusableLog {
     NoAnchor,
     #[error("this member is not a voter in it")]
     NotAVoter,
+    #[error("no voter has confirmed this member's data")]
+    Unconfirmed,
     #[error(transparent)]
     Exchange(#[from] ExchangeError),
     #[error("{}", reason_of(.0))]
@@ -92,12 +97,12 @@ impl Conversion<'_> {
         let (shared, own) = (&self.participant.shared, self.participant.rank());
         let converter = self.begin().await?;
         shared.send_modify(|it| it.verdict = Some(Ok(())));
-        self.wait_for(has_log_to_convert).await?;
+        self.wait_for(|it| has_log_to_convert(it) && it.may_follow.is_some()).await?;
         let best = shared.borrow().candidates.iter().copied().max().unwrap_or(own);
         let started = Instant::now();
         let decline = |reason: UnusableLog| {
             if !self.cancel.is_cancelled() {
-                tracing::info!(
+                tracing::warn!(
                     "takeover: cannot use the log of member {:x}: {reason}",
                     best.member
                 );
@@ -108,11 +113,17 @@ impl Conversion<'_> {
             false => self.open(best, converter.etcd_index()).await.map_err(decline).ok(),
         };
         let (log, converted) = if let Some(remote) = remote {
-            let Ok(converted) = self.follow(converter, remote).await.map_err(decline) else {
-                *unusable = Some(best);
-                return Ok(());
-            };
-            (best, converted)
+            match self.follow(converter, remote).await {
+                Ok(converted) => (best, converted),
+                Err(UnusableLog::Convert(error @ ConvertError::OtherRevision { .. })) => {
+                    return self.dispute(best, &error).await;
+                }
+                Err(reason) => {
+                    decline(reason);
+                    *unusable = Some(best);
+                    return Ok(());
+                }
+            }
         } else {
             let (local, key) = (Arc::clone(self.participant), self.member.key.clone());
             (own, blocking(move || converter.finish_with(&source_of(&local.etcd), &key)).await?)
@@ -128,13 +139,24 @@ impl Conversion<'_> {
             log.member
         );
         let offer = Offer { log, id: entropy::draw(), state_bytes };
-        shared.send_modify(|it| (it.own.offer, it.converted) = (Some(offer), Some(converted)));
+        shared.send_modify(|it| it.converted = Some((converted, offer)));
         self.wait_for(|it| {
             log != own && !it.candidates.is_empty() && !it.candidates.contains(&log)
         })
         .await?;
         shared.send_modify(|it| (it.own.offer, it.converted) = (None, None));
         Ok(())
+    }
+
+    /// Offers nothing for as long as this log is the best.
+    async fn dispute(&self, log: Rank, error: &ConvertError) -> Result<(), ConvertError> {
+        tracing::error!(
+            "takeover: the data differs from that of {}: {error}. The cluster changes over only if \
+             a third voter confirms that database. Otherwise put etcd back on every voter, and \
+             --check will name the member to replace",
+            self.participant.replica.name(log.member)
+        );
+        self.wait_for(|it| it.candidates.iter().max().is_some_and(|best| *best != log)).await
     }
 
     async fn wait_for(&self, condition: impl Fn(&Shared) -> bool) -> Result<(), ConvertError> {
@@ -183,6 +205,9 @@ impl Conversion<'_> {
 
     /// Asks the member with this log whether it has the entries after `index`.
     async fn open(&self, rank: Rank, index: u64) -> Result<RemoteLog, UnusableLog> {
+        if self.participant.shared.borrow().may_follow == Some(false) {
+            return Err(UnusableLog::Unconfirmed);
+        }
         let wal = &self.participant.etcd.wal;
         let address_in = |shared: &Shared| {
             shared.peers.iter().find_map(|(address, state)| {

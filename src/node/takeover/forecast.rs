@@ -1,8 +1,13 @@
 //! Foresees for `--check` what a start will find outside etcd's files: its keys, its listeners and
 //! the other members. It uses the code of the start.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use futures_util::future::join_all;
 
+use super::comparison::{Comparison, Replica};
+use super::evidence::Verdict;
 use super::forks::{Fork, check_invitation};
 use super::queries::{QueryError, Standing, connect, standing};
 use super::routes::{Router, Routes, Upstream, is_generated};
@@ -41,6 +46,9 @@ pub struct Findings {
     pub members: Vec<(Member, Runs)>,
     /// Which clients would not be served while this member waits, and why.
     pub unserved: Vec<String>,
+    /// The voters whose data equals this member's, and at which revision.
+    pub confirmations: Vec<String>,
+    pub warnings: Vec<String>,
     pub problems: Vec<String>,
 }
 
@@ -103,8 +111,8 @@ impl Forecast {
         self.survey().objection_to_force(etcd).await
     }
 
-    /// Asks every other member, and tries a request for each kind of client.
-    pub async fn cluster(&self, etcd: &MemberDirectory, is_running: bool) -> Findings {
+    /// Asks every other member, compares the data, and tries a request for each kind of client.
+    pub async fn cluster(&self, etcd: &Arc<MemberDirectory>, is_running: bool) -> Findings {
         let members = etcd.membership.members.values();
         let answers = join_all(members.clone().map(async |member| match is_running {
             _ if member.id != etcd.wal.member_id => self.ask(etcd, member).await,
@@ -121,10 +129,44 @@ impl Forecast {
             upstreams.extend(listeners);
         }
         findings.problems.dedup();
+        match Replica::new(Arc::clone(etcd)) {
+            Ok(_) if self.survey().invitation().await.is_some() => {}
+            Ok(own) => self.compare(&own, &mut findings).await,
+            Err(error) => findings.problems.push(error.to_string()),
+        }
         findings
             .unserved
             .extend(self.router.search(upstreams, &Routes::default()).await.failures());
         findings
+    }
+
+    async fn compare(&self, own: &Arc<Replica>, findings: &mut Findings) {
+        let (survey, router) = (&self.survey(), &self.router);
+        let voters = findings.members.iter().filter(|(member, _)| !member.is_learner);
+        let running = voters.clone().filter(|(_, runs)| *runs == Runs::Etcd);
+        let has_quorum = 2 * running.count() > voters.clone().count();
+        let others = voters.filter(|(member, _)| member.id != own.etcd.wal.member_id);
+        let verdicts = join_all(others.map(async |(member, runs)| {
+            let (address, is_plain) =
+                (&member.peer_address()?, is_plain(member.peer_urls().first()?));
+            let other = Comparison { own, survey, router, member: member.id, address, is_plain };
+            let verdict = match runs {
+                Runs::Etcd => other.with_etcd(has_quorum && other.catch_up().await).await,
+                Runs::Chainfire => async { other.databases(other.logs().await?).await }.await,
+                Runs::Nothing => return None,
+            };
+            Some((member.id, verdict.unwrap_or_else(Verdict::from)))
+        }));
+        let verdicts = BTreeMap::from_iter(verdicts.await.into_iter().flatten());
+        for (member, verdict) in &verdicts {
+            findings.warnings.extend(own.warning(*member, verdict));
+            if let Verdict::Same { revision, .. } = verdict {
+                findings
+                    .confirmations
+                    .push(format!("{} at revision {revision}", own.name(*member)));
+            }
+        }
+        findings.problems.extend(own.divergence(&verdicts).map(|it| it.to_string()));
     }
 
     async fn ask(

@@ -1,4 +1,4 @@
-//! Keeps a waiting member's routes to etcd up to date, and notices if etcd has removed the member.
+//! Keeps a waiting member's peers and routes up to date, and notices if etcd has removed it.
 
 use std::time::Duration;
 
@@ -16,18 +16,15 @@ use crate::node::StartError;
 use crate::storage::directory::takeover::has_etcd_data;
 
 /// How often the routes are tried.
-const PROBE_EVERY: Duration = Duration::from_secs(1);
+pub(super) const PROBE_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns only if the member must exit.
 pub(super) async fn maintain(
     status: &watch::Sender<Status>,
     survey: &Survey<'_>,
+    router: &Router,
     etcd: &MemberDirectory,
 ) -> StartError {
-    let router = match Router::new(survey.config) {
-        Ok(router) => router,
-        Err(error) => return error,
-    };
     let mut changes = status.subscribe();
     loop {
         let peers = status.borrow().etcd_peers();
@@ -40,6 +37,7 @@ pub(super) async fn maintain(
         for (standing, (address, id, _)) in join_all(queries).await.into_iter().zip(&peers) {
             match standing {
                 Ok(Standing::Listed(members)) => {
+                    status.send_modify(|status| status.learn(&members, etcd.wal.member_id));
                     let listed = members.iter().filter(|it| it.id == *id);
                     upstreams.extend(listed.flat_map(|it| Upstream::of(it, address)));
                 }

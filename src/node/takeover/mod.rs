@@ -8,7 +8,7 @@
 //! ```
 //!
 //! `election` chooses a log, `conversion` converts it, and `handover` chooses the *source*: the
-//! member that starts with the result.
+//! member that starts with the result. `verification` holds them back until the copies are compared.
 //!
 //! # Invariants
 //! - A member fences etcd's files only after the log that it votes for is converted, so bad data is
@@ -20,8 +20,10 @@
 //! # On failure
 //! The next start converts again, and resumes at the recorded step.
 
+mod comparison;
 mod conversion;
 mod election;
+mod evidence;
 pub mod forecast;
 pub(super) mod forks;
 mod forwarding;
@@ -30,27 +32,32 @@ mod participant;
 mod ports;
 mod proxy;
 mod queries;
+pub(super) mod relay;
 mod routes;
 pub mod source;
 mod status;
 mod survey;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::mem::replace;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
+use self::comparison::Replica;
 use self::conversion::Conversion;
 use self::handover::Situation;
 use self::participant::Participant;
 use self::ports::{Port, Service};
+use self::routes::{Router, Routes};
 use self::source::SOURCE_NODE;
 use self::status::Status;
 use self::survey::{Survey, listed_peers};
+use self::verification::{Review, Verification};
 use super::listeners::Listeners;
 use super::tls::Certificates;
 use super::{StartError, keys, limits};
@@ -59,7 +66,7 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::config::NodeConfig;
 use crate::entropy;
-use crate::etcd::database::convert::Converted;
+use crate::etcd::database::convert::{ConvertError, Converted};
 use crate::etcd::database::read::MemberDirectory;
 use crate::failpoint::crash_point;
 use crate::net::{Listener, ListenerHandle};
@@ -119,12 +126,7 @@ pub(super) async fn run(
     let exchange =
         ReportExchange::new(Some(&key), mode.trusts_network).with_responder(Arc::new(respond));
     let listeners = Listeners::bind(config, certificates, tasks).await?;
-    let status = watch::Sender::new(Status {
-        own: Report::Converting,
-        text: String::new(),
-        peers: BTreeMap::new(),
-        routes: routes::Routes::default(),
-    });
+    let status = watch::Sender::new(Status::new(Routes::default()));
     let member = Member {
         config,
         directory: Arc::new(directory),
@@ -187,13 +189,7 @@ impl Member<'_> {
         let (settings, path) = (config.clone(), self.directory.source());
         let mut etcd = match blocking(move || source::open(&settings, &path)).await {
             Ok(etcd) => etcd,
-            Err(error) => {
-                let is_stopped = !MemberDirectory::is_in_use(&self.directory.source());
-                let invitation = survey.invitation().await.filter(|_| is_stopped);
-                let (invitation, member) = invitation.ok_or_else(|| failed(config, &error))?;
-                tracing::warn!(%error, "takeover: cannot read etcd's files, which are no longer needed");
-                return Ok(Outcome::Invited(invitation, member));
-            }
+            Err(error) => return self.join_without_files(survey, error).await,
         };
         if config.etcd_mode.as_ref().is_some_and(|mode| mode.forces_new_cluster) {
             if let Some(objection) = survey.objection_to_force(&etcd).await {
@@ -204,30 +200,49 @@ impl Member<'_> {
                 step = ElectionStep::Won;
             }
         }
-        let etcd = Arc::new(etcd);
+        let replica = match blocking(move || Replica::new(Arc::new(etcd))).await {
+            Ok(replica) => replica,
+            Err(error) => return self.join_without_files(survey, error.into()).await,
+        };
+        let (etcd, router) = (Arc::clone(&replica.etcd), &Router::new(config)?);
         self.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
         tokio::select! {
-            outcome = Box::pin(self.decide(survey, &etcd, step)) => outcome,
-            error = Box::pin(forwarding::maintain(&self.status, survey, &etcd)) => Err(error),
+            outcome = Box::pin(self.decide(survey, router, replica, step)) => outcome,
+            error = Box::pin(forwarding::maintain(&self.status, survey, router, &etcd)) => Err(error),
             never = status::poll(&self.status, survey.exchange, survey.tls) => match never {},
         }
+    }
+
+    async fn join_without_files(
+        &self,
+        survey: &Survey<'_>,
+        error: ConvertError,
+    ) -> Result<Outcome, StartError> {
+        let is_stopped = !MemberDirectory::is_in_use(&self.directory.source());
+        let invitation = survey.invitation().await.filter(|_| is_stopped);
+        let (invitation, member) = invitation.ok_or_else(|| failed(self.config, &error))?;
+        tracing::warn!(%error, "takeover: cannot read etcd's files, which are no longer needed");
+        Ok(Outcome::Invited(invitation, member))
     }
 
     async fn decide(
         &self,
         survey: &Survey<'_>,
-        etcd: &Arc<MemberDirectory>,
+        router: &Router,
+        replica: Arc<Replica>,
         step: ElectionStep,
     ) -> Result<Outcome, StartError> {
-        let participant = self.participant.get_or_init(|| Participant::new(Arc::clone(etcd), step));
+        let participant = self.participant.get_or_init(|| Participant::new(replica, step));
         let disk = disk_space(&self.config.data_dir)?;
         let limit_bytes = source::limit_on(self.config, disk.total_bytes, disk.free_bytes);
-        let cancel = &CancellationToken::new();
+        let cancel = &participant.replica.cancel;
+        let verification = Verification { participant, status: &self.status, survey, router };
         let conversion = Conversion { member: self, survey, participant, cancel };
         let election = async {
             let _cancel_at_the_end = cancel.clone().drop_guard();
             tokio::select! {
                 outcome = self.elect(participant, limit_bytes) => outcome,
+                never = verification.run() => match never {},
                 never = participant.poll(&self.status, survey) => match never {},
             }
         };
@@ -255,6 +270,7 @@ impl Member<'_> {
                 return Ok(Outcome::Invited(invitation, member));
             }
             let shared = states.borrow_and_update().clone();
+            let review = Review::of(&self.status.borrow(), &shared);
             let situation = Situation {
                 own: shared.own,
                 is_verified: matches!(shared.verdict, Some(Ok(()))),
@@ -262,7 +278,7 @@ impl Member<'_> {
                 electors,
                 states: shared.peers.values().flatten().cloned().collect(),
             };
-            if let Some((converted, offer)) = shared.converted.zip(situation.own.offer)
+            if let Some((converted, offer)) = shared.converted
                 && situation.is_source()
             {
                 return Ok(Outcome::Source(converted, cluster, offer.log.last));
@@ -274,21 +290,22 @@ impl Member<'_> {
             {
                 return Err(failed(self.config, error));
             }
+            let is_sound = self.apply_review(participant, &review, &situation)?;
             self.publish(participant, &situation);
-            let step = situation.next_step();
+            let step = match situation.own.elector.step {
+                ElectionStep::Waiting if !(is_sound && review.may_vote) => ElectionStep::Waiting,
+                _ => situation.next_step(),
+            };
             if step != situation.own.elector.step {
                 let directory = Arc::clone(&self.directory);
                 blocking(move || directory.advance(step)).await?;
                 participant.set_step(step);
                 continue;
             }
-            if self.may_proxy(&situation) && !std::mem::replace(&mut is_proxy, true) {
+            if self.may_proxy(&situation) && !replace(&mut is_proxy, true) {
                 self.start_proxy();
             }
-            if situation.counts()
-                && self.report_step(step)
-                && !std::mem::replace(&mut was_ready, true)
-            {
+            if situation.counts() && self.report_step(step) && !replace(&mut was_ready, true) {
                 // Tools that replace the members one by one wait for one of these two signals.
                 tracing::info!("ready to serve client requests");
                 super::etcd_phrases::log_membership();
@@ -299,6 +316,33 @@ impl Member<'_> {
                 _ = states.changed() => {}
             }
         }
+    }
+
+    /// Releases what the comparisons allow. Returns whether they have found no evidence so far.
+    fn apply_review(
+        &self,
+        participant: &Participant,
+        review: &Review,
+        situation: &Situation,
+    ) -> Result<bool, StartError> {
+        if let Some(divergence) = participant.replica.divergence(&review.verdicts) {
+            // After a vote, the election needs this member, and has data that was compared.
+            let is_needed = situation.own.elector.step != ElectionStep::Waiting
+                && (situation.own.offer.is_some() || situation.is_covered());
+            // The remaining verdicts decide which member the message names.
+            let must_exit = review.is_complete && !is_needed;
+            return if must_exit { Err(failed(self.config, divergence)) } else { Ok(false) };
+        }
+        self.status
+            .send_if_modified(|it| review.is_complete && !replace(&mut it.is_compared, true));
+        participant.shared.send_if_modified(|shared| {
+            let before = (shared.own.offer, shared.may_follow);
+            let finished = shared.converted.as_ref().map(|(_, offer)| *offer);
+            shared.own.offer = before.0.or(finished.filter(|it| review.may_offer(*it, situation)));
+            shared.may_follow = review.is_complete.then(|| review.may_follow());
+            before != (shared.own.offer, shared.may_follow)
+        });
+        Ok(true)
     }
 
     /// Updates this member's report, and the logs that are worth converting.
@@ -321,10 +365,8 @@ impl Member<'_> {
     /// near, and they are better off in the accept queue.
     fn may_proxy(&self, situation: &Situation) -> bool {
         let (status, own) = (self.status.borrow(), &situation.own.elector);
-        let running = status.peers.values().filter(|it| it.runs_etcd()).count();
-        let is_majority = own.voter_sets.iter().all(|set| 2 * running > set.len());
         status.is_proxy() && situation.candidates().is_empty()
-            || own.step == ElectionStep::Waiting && is_majority
+            || own.step == ElectionStep::Waiting && status.runs_etcd_on(&own.voter_sets)
     }
 
     /// Reports what a member that counts is waiting for. Returns whether it is ready.
@@ -336,6 +378,9 @@ impl Member<'_> {
         let fenced =
             |what: &str| self.report(format!("etcd's files are fenced; waiting until {what}"));
         match (step, peers) {
+            (ElectionStep::Waiting, _) if !self.status.borrow().is_compared => {
+                self.report("comparing the data with that of the other voters".to_owned());
+            }
             (ElectionStep::Waiting, None) => return false,
             (ElectionStep::Waiting, Some(peers)) => {
                 let advice = self.status.borrow().advice();

@@ -5,17 +5,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::comparison::Replica;
 use super::source::source_of;
-use super::status::Status;
+use super::status::{Status, for_each_peer};
 use super::survey::Survey;
+use super::verification::{Counterpart, Progress};
 use crate::etcd::database::convert::{ConvertError, Converted, checkpoint_of, page_of};
-use crate::etcd::database::read::MemberDirectory;
+use crate::etcd::database::read::{MemberDirectory, ReadError};
 use crate::rpc::peer::takeover::{ExchangeError, Reply};
-use crate::types::takeover::{Answer, ElectionStep, Elector, MemberState, Query, Rank, Report};
+use crate::types::takeover::{
+    Answer, ElectionStep, Elector, MemberState, Offer, Query, Rank, Report,
+};
 
 /// The polling interval while the changeover may be near, and the interval at other times.
 const PAUSE: Duration = Duration::from_millis(40);
@@ -24,14 +27,19 @@ const IDLE_PAUSE: Duration = Duration::from_millis(250);
 /// A member that has opened etcd's files.
 pub(super) struct Participant {
     pub(super) etcd: Arc<MemberDirectory>,
+    pub(super) replica: Arc<Replica>,
     pub(super) shared: watch::Sender<Shared>,
 }
 
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) own: MemberState,
-    /// The summary of the state that this member offers.
-    pub(super) converted: Option<Converted>,
+    /// A finished conversion. It becomes this member's offer once the comparisons allow that.
+    pub(super) converted: Option<(Converted, Offer)>,
+    /// By peer address.
+    pub(super) comparisons: BTreeMap<String, (Counterpart, Progress)>,
+    /// Whether another member's log may be converted here, once the comparisons are complete.
+    pub(super) may_follow: Option<bool>,
     /// Whether this member's own data can be converted, once that is known.
     pub(super) verdict: Option<Result<(), Arc<ConvertError>>>,
     /// The logs that may win.
@@ -51,20 +59,25 @@ enum Declined {
     Discontinued { index: u64 },
     #[error(transparent)]
     Unreadable(#[from] ConvertError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
 }
 
 impl Participant {
-    pub(super) fn new(etcd: Arc<MemberDirectory>, step: ElectionStep) -> Arc<Self> {
+    pub(super) fn new(replica: Arc<Replica>, step: ElectionStep) -> Arc<Self> {
+        let etcd = Arc::clone(&replica.etcd);
         let rank = Rank { last: etcd.wal.last(), member: etcd.wal.member_id };
         let elector = Elector { rank, voter_sets: etcd.voter_sets.clone(), step };
         let shared = watch::Sender::new(Shared {
             own: MemberState { cluster: etcd.wal.cluster_id, elector, offer: None },
             converted: None,
+            comparisons: BTreeMap::new(),
+            may_follow: None,
             verdict: None,
             candidates: Vec::new(),
             peers: BTreeMap::new(),
         });
-        Arc::new(Self { etcd, shared })
+        Arc::new(Self { etcd, replica, shared })
     }
 
     pub(super) fn rank(&self) -> Rank {
@@ -89,13 +102,19 @@ impl Participant {
             Query::Log { log, .. } | Query::Requests { log, .. } if log != self.rank() => {
                 return Err(Declined::OtherLog);
             }
-            Query::Log { from, .. } if etcd.wal.anchor(from.id.index) != Some(from) => {
+            Query::Log { from, .. }
+                if etcd.wal_from(from.id.index)?.anchor(from.id.index) != Some(from) =>
+            {
                 return Err(Declined::Discontinued { index: from.id.index });
             }
             Query::Log { .. } => {
                 checkpoint_of(etcd).map(|checkpoint| Answer::Log(checkpoint, source_of(etcd).end()))
             }
             Query::Requests { after, .. } => page_of(etcd, after).map(Answer::Requests),
+            Query::Extent { committed } => {
+                Ok(Answer::Extent(self.replica.extent, self.replica.anchor(committed)))
+            }
+            Query::Hash(span) => Ok(Answer::Hash(self.replica.hash(span)?)),
         };
         Ok(answer?)
     }
@@ -106,8 +125,7 @@ impl Participant {
         status: &watch::Sender<Status>,
         survey: &Survey<'_>,
     ) -> Infallible {
-        let addresses = Vec::from_iter(status.borrow().peers.keys().cloned());
-        let polls = addresses.into_iter().map(|address| async move {
+        for_each_peer(status, |address| async move {
             loop {
                 let report = status.borrow().peers.get(&address).and_then(|it| it.report.clone());
                 let step = self.shared.borrow().own.elector.step;
@@ -129,9 +147,8 @@ impl Participant {
                     && self.shared.borrow().candidates.is_empty();
                 sleep(if is_idle { IDLE_PAUSE } else { PAUSE }).await;
             }
-        });
-        join_all(polls).await;
-        std::future::pending().await
+        })
+        .await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Forwards a client's connection to etcd, which does all authentication of users.
+//! Forwards a client's connection to another member, which does all authentication of users.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::sync::watch;
@@ -19,8 +19,8 @@ const HTTP2_PREFACE: [u8; 3] = *b"PRI";
 /// The proxy of one listener. It receives connections before their TLS handshake.
 #[derive(Clone)]
 pub(super) struct Proxy {
-    clients: Clients,
-    has_both_schemes: bool,
+    pub(super) clients: Clients,
+    pub(super) has_both_schemes: bool,
 }
 
 impl Proxy {

@@ -206,6 +206,13 @@ impl Router {
         Routes::new(found, upstreams)
     }
 
+    /// Returns the ways in which this member's own gRPC calls may reach these listeners.
+    pub(super) fn routes_to(&self, upstreams: &[Upstream]) -> Vec<Route> {
+        let clients = |it: &Upstream| Clients { http_port: None, has_tls: it.has_tls };
+        let routes = upstreams.iter().flat_map(|it| self.candidates(clients(it), it));
+        routes.map(|route| Route { is_direct: false, ..route }).collect()
+    }
+
     fn candidates(&self, clients: Clients, upstream: &Upstream) -> Vec<Route> {
         // etcd does not advertise its HTTP listener. Members usually have it on the same port.
         let (address, has_tls) = match (clients.http_port, upstream.address.rsplit_once(':')) {

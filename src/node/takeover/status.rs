@@ -1,25 +1,29 @@
 //! A member's status during a takeover, and the polling of the other members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::routes::Routes;
 use crate::config::NodeConfig;
-use crate::etcd::database::read::MemberDirectory;
+use crate::etcd::database::read::{Member, MemberDirectory};
 use crate::net::TlsClient;
 use crate::rpc::peer::takeover::{ExchangeError, ReportExchange};
-use crate::types::etcd_records::{address_of, is_plain};
+use crate::types::etcd_records::is_plain;
 use crate::types::takeover::{ElectionStep, Elector, Invitation, Report};
 
 /// The polling interval while the changeover may be near, and the interval at other times.
 const PAUSE: Duration = Duration::from_millis(40);
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
+/// How many peer addresses are polled, including those that members had earlier.
+const PEERS_MAX: usize = 256;
 
 pub(super) struct Status {
     pub(super) own: Report,
@@ -28,23 +32,56 @@ pub(super) struct Status {
     /// By peer address.
     pub(super) peers: BTreeMap<String, Peer>,
     pub(super) routes: Routes,
+    /// Whether the first comparison with the other voters has passed.
+    pub(super) is_compared: bool,
 }
 
 pub(super) struct Peer {
     /// etcd's ID of the member, or 0 if it is known only from the flags.
-    id: u64,
+    pub(super) id: u64,
+    pub(super) is_learner: bool,
     pub(super) is_plain: bool,
     /// `None` until the member has been polled.
     pub(super) report: Option<Result<Option<Report>, Arc<ExchangeError>>>,
 }
 
 impl Peer {
+    /// Returns a member's peer address too.
+    fn of(member: &Member) -> Option<(String, Self)> {
+        let is_plain = is_plain(member.peer_urls().first()?);
+        let peer = Self { id: member.id, is_learner: member.is_learner, is_plain, report: None };
+        Some((member.peer_address()?, peer))
+    }
+
     pub(super) fn runs_etcd(&self) -> bool {
         matches!(self.report, Some(Ok(None)))
     }
 }
 
 impl Status {
+    pub(super) fn new(routes: Routes) -> Self {
+        Self {
+            own: Report::Converting,
+            text: String::new(),
+            peers: BTreeMap::new(),
+            routes,
+            is_compared: false,
+        }
+    }
+
+    /// Adopts the members that an etcd lists. Earlier addresses stay, because a member listens there
+    /// until it restarts, and because the list may be outdated.
+    pub(super) fn learn(&mut self, members: &[Member], own: u64) {
+        for (address, peer) in members.iter().filter(|it| it.id != own).filter_map(Peer::of) {
+            if let Some(known) = self.peers.get_mut(&address) {
+                *known = Peer { report: known.report.take(), ..peer };
+            } else if self.peers.len() < PEERS_MAX {
+                tracing::info!("takeover: member {:x} now has the address {address}", peer.id);
+                self.peers.insert(address, peer);
+            }
+        }
+    }
+
     pub(super) fn electors(&self, cluster: u64) -> Vec<Elector> {
         let electors = self.peers.values().filter_map(|peer| match &peer.report {
             Some(Ok(Some(Report::Electing(of, elector)))) if *of == cluster => {
@@ -71,7 +108,7 @@ impl Status {
 
     /// Returns whether this member waits, and etcd serves the clients of each of its listeners.
     pub(super) fn is_ready(&self) -> bool {
-        self.has_etcd_quorum() && self.routes.are_complete()
+        self.is_compared && self.has_etcd_quorum() && self.routes.are_complete()
     }
 
     /// Describes why a waiting member is not ready. It is empty if there is no reason.
@@ -84,9 +121,13 @@ impl Status {
 
     fn has_etcd_quorum(&self) -> bool {
         let Report::Electing(_, own) = &self.own else { return false };
+        self.is_proxy() && self.runs_etcd_on(&own.voter_sets)
+    }
+
+    /// Returns whether a majority of each of these sets runs etcd.
+    pub(super) fn runs_etcd_on(&self, voter_sets: &[BTreeSet<u64>]) -> bool {
         let runs_etcd = |id: &&u64| self.peers.values().any(|it| it.id == **id && it.runs_etcd());
-        self.is_proxy()
-            && own.voter_sets.iter().all(|set| 2 * set.iter().filter(runs_etcd).count() > set.len())
+        voter_sets.iter().all(|set| 2 * set.iter().filter(runs_etcd).count() > set.len())
     }
 
     /// Describes why the other members do not count yet. Returns `None` until each has been polled.
@@ -128,17 +169,10 @@ pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<
     let (members, mut peers) = (&etcd.membership.members, BTreeMap::new());
     for address in config.join.iter().filter(|_| !members.contains_key(&etcd.wal.member_id)) {
         let is_plain = config.etcd_mode.iter().any(|mode| mode.plain_peers.contains(address));
-        peers.insert(address.clone(), Peer { id: 0, is_plain, report: None });
+        peers.insert(address.clone(), Peer { id: 0, is_learner: false, is_plain, report: None });
     }
-    for member in members
-        .values()
-        .chain(etcd.membership.leaving.values())
-        .filter(|it| it.id != etcd.wal.member_id)
-    {
-        let Some(url) = member.peer_urls().first() else { continue };
-        let peer = Peer { id: member.id, is_plain: is_plain(url), report: None };
-        peers.extend(address_of(url).map(|address| (address, peer)));
-    }
+    let members = members.values().chain(etcd.membership.leaving.values());
+    peers.extend(members.filter(|it| it.id != etcd.wal.member_id).filter_map(Peer::of));
     peers
 }
 
@@ -148,10 +182,9 @@ pub(super) async fn poll(
     exchange: &ReportExchange,
     tls: Option<&TlsClient>,
 ) -> Infallible {
-    let peers: Vec<_> =
-        status.borrow().peers.iter().map(|(address, it)| (address.clone(), it.is_plain)).collect();
-    let polls = peers.into_iter().map(|(address, is_plain)| async move {
+    for_each_peer(status, |address| async move {
         loop {
+            let is_plain = status.borrow().peers.get(&address).is_some_and(|it| it.is_plain);
             let report = exchange.ask(&address, is_plain, tls).await.map_err(Arc::new);
             let is_idle =
                 is_waiting(&status.borrow().own) && report.iter().flatten().all(is_waiting);
@@ -160,7 +193,26 @@ pub(super) async fn poll(
             });
             sleep(if is_idle { IDLE_PAUSE } else { PAUSE }).await;
         }
-    });
-    join_all(polls).await;
-    std::future::pending().await
+    })
+    .await
+}
+
+/// Runs a loop for each peer address, also for those that are added later.
+pub(super) async fn for_each_peer<F: Future<Output = Infallible>>(
+    status: &watch::Sender<Status>,
+    start: impl Fn(String) -> F,
+) -> Infallible {
+    let (mut changes, mut started) = (status.subscribe(), BTreeSet::new());
+    let mut loops = FuturesUnordered::new();
+    loop {
+        for address in changes.borrow_and_update().peers.keys() {
+            if started.insert(address.clone()) {
+                loops.push(start(address.clone()));
+            }
+        }
+        tokio::select! {
+            Some(never) = loops.next() => return never,
+            _ = changes.changed() => {}
+        }
+    }
 }

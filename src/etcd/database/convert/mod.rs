@@ -92,6 +92,10 @@ pub enum ConvertError {
     Cancelled,
     #[error("the replayed log differs from that member's database at entry {index}")]
     Differs { index: u64 },
+    #[error(
+        "at entry {index}, its database has revision {stored}, but its log leads to {replayed}"
+    )]
+    OtherRevision { index: u64, stored: u64, replayed: u64 },
 }
 
 /// A conversion that has begun.

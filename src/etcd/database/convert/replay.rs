@@ -6,10 +6,9 @@ use super::permission::Checker;
 use super::{ConvertError, Converter};
 use crate::etcd::convert::{key_range, request_of_put, request_of_txn, to_u64};
 use crate::etcd::database::read::fields::{field, fields};
-use crate::etcd::database::read::wal::Kind;
-use crate::etcd::database::read::{Accounts, Wal, alarm_of};
+use crate::etcd::database::read::wal::{ALARM, Kind};
+use crate::etcd::database::read::{Accounts, Wal, change_alarm};
 use crate::etcd::wire::etcdserverpb as wire;
-use crate::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
 use crate::machine::{self, Applied, ApplyLimits};
 use crate::storage::{StorageError, View};
 use crate::types::access::ROOT;
@@ -27,7 +26,6 @@ const TXN: u64 = 6;
 const COMPACT: u64 = 7;
 const GRANT_LEASE: u64 = 8;
 const REVOKE_LEASE: u64 = 9;
-const ALARM: u64 = 10;
 const HEADER: u64 = 100;
 
 const UNKNOWN: &str = "it is malformed or of an unknown type";
@@ -69,7 +67,8 @@ impl Converter {
             let header = fields(field(&message, HEADER).1).ok_or_else(unknown)?;
             let (request, caller) = (field(&message, kind).1, field(&header, 2).1);
             if kind == ALARM {
-                self.change_alarm(wire::AlarmRequest::decode(request).map_err(|_| unknown())?);
+                let request = wire::AlarmRequest::decode(request).map_err(|_| unknown())?;
+                change_alarm(&mut self.backend.alarms, request);
             } else if kind > ALARM {
                 self.backend.auth.apply(caller, kind, request).ok_or_else(unknown)?;
                 tables = Accounts::of(&self.backend.auth).tables();
@@ -94,17 +93,6 @@ impl Converter {
         }
         self.backend.applied_index = self.backend.applied_index.max(through);
         Ok(())
-    }
-
-    fn change_alarm(&mut self, request: wire::AlarmRequest) {
-        let Some(alarm) = alarm_of(request.alarm()).map(|kind| (kind, request.member_id)) else {
-            return;
-        };
-        match request.action() {
-            AlarmAction::Activate => drop(self.backend.alarms.insert(alarm)),
-            AlarmAction::Deactivate => drop(self.backend.alarms.remove(&alarm)),
-            AlarmAction::Get => {}
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! # Invariants
 //! - Both logs have the entry at which the conversion has stopped, so they agree up to it.
 //! - The replay must arrive at the [`Checkpoint`] of the other member's database. So a request that
-//!   etcd has decided differently ends the attempt, and that member converts its own database.
+//!   etcd has decided differently ends the attempt, as does a write that either database lacks.
 
 use super::replay::requests;
 use super::{ConvertError, Converter, lease_ttl_ms};
@@ -32,7 +32,8 @@ pub fn page_of(etcd: &MemberDirectory, after: u64) -> Result<RequestPage, Conver
     let applied = etcd.backend.applied_index;
     let through = if after < applied { applied } else { etcd.wal.last().index };
     let (mut page, mut bytes) = (RequestPage { requests: Vec::new(), through }, 0);
-    for request in requests(&etcd.wal, after, through)? {
+    let wal = etcd.wal_from(after)?;
+    for request in requests(&wal, after, through)? {
         let request = request?;
         if bytes >= PAGE_BYTES {
             page.through = request.index - 1;
@@ -65,6 +66,10 @@ impl Converter {
             auth_revision: self.backend.auth.revision,
             leases_hash: hash(leases.iter().copied().zip(view.lease_ttls_ms(&leases))),
         };
+        let (stored, replayed) = (expected.revision, found.revision);
+        if stored != replayed {
+            return Err(ConvertError::OtherRevision { index: expected.index, stored, replayed });
+        }
         (found == *expected).then_some(()).ok_or(ConvertError::Differs { index: expected.index })
     }
 }

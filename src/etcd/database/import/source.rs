@@ -46,7 +46,8 @@ pub(super) async fn open(
     if !(is_directory || path.ends_with("member/snap/db") && log.is_dir()) {
         return Ok(saved);
     }
-    match Wal::read(&log).and_then(|wal| wal.writes_after(saved.contents.applied_index)) {
+    let applied = saved.contents.applied_index;
+    match Wal::read(&log, applied).and_then(|wal| wal.writes_after(applied)) {
         Ok(0) => Ok(saved),
         Ok(writes) => Err(refused(&format!(
             "has {writes} writes in its WAL that its database lacks; start etcd, let it apply \

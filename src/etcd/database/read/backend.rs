@@ -19,14 +19,15 @@ use super::auth::AuthStore;
 use super::bolt::Bolt;
 use super::membership::Member;
 use crate::etcd::database::LeaseRecord;
-use crate::etcd::wire::etcdserverpb::{AlarmMember, AlarmType};
+use crate::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
+use crate::etcd::wire::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::types::LeaseId;
 use crate::types::etcd_records::Alarm;
 use crate::types::import::KeyChange;
 
 /// Length of a revision without the tombstone mark.
-const REVISION_BYTES: usize = 17;
+pub(super) const REVISION_BYTES: usize = 17;
 
 /// Everything in the database but the pairs.
 #[derive(Clone, Default)]
@@ -90,7 +91,16 @@ impl Backend {
     }
 }
 
-pub(in super::super) fn alarm_of(alarm: AlarmType) -> Option<Alarm> {
+pub(in super::super) fn change_alarm(alarms: &mut BTreeSet<(Alarm, u64)>, request: AlarmRequest) {
+    let Some(kind) = alarm_of(request.alarm()) else { return };
+    match request.action() {
+        AlarmAction::Activate => drop(alarms.insert((kind, request.member_id))),
+        AlarmAction::Deactivate => drop(alarms.remove(&(kind, request.member_id))),
+        AlarmAction::Get => {}
+    }
+}
+
+fn alarm_of(alarm: AlarmType) -> Option<Alarm> {
     match alarm {
         AlarmType::None => None,
         AlarmType::Nospace => Some(Alarm::NoSpace),

@@ -1,13 +1,15 @@
 //! The directory `member` of a stopped etcd, as etcd would recover it.
 
 use std::collections::BTreeSet;
-use std::fs::{File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::wal::Kind;
+use super::wal::{Kind, index_in_name};
 use super::{Backend, Membership, ReadError, Wal};
 use crate::bounded::Bounded;
+use crate::sync::Mutex;
 use crate::types::LogId;
 
 /// Only keys of the v2 API make a `.snap` file larger than a few KiB.
@@ -18,7 +20,10 @@ pub struct MemberDirectory {
     pub database: File,
     pub database_path: PathBuf,
     pub backend: Backend,
-    pub wal: Wal,
+    /// The part of the log that the database and the last `.snap` file lack.
+    pub wal: Arc<Wal>,
+    /// The longest part that another member has asked for.
+    extended_wal: Mutex<Arc<Wal>>,
     /// As of the last entry.
     pub membership: Membership,
     /// The voters of each configuration, from the last that is known to be committed.
@@ -44,8 +49,8 @@ impl MemberDirectory {
         if let Err(TryLockError::WouldBlock) = _lock.try_lock() {
             return Err(ReadError::at(&path)(ReadError::invalid("it is in use; stop etcd first")));
         }
-        let wal = Wal::read(wal_dir.unwrap_or(&member.join("wal")))?;
-        Self::recover(member, wal, _lock, learners_max)
+        let read = |from| Wal::read(wal_dir.unwrap_or(&member.join("wal")), from);
+        Self::recover(member, read, _lock, learners_max)
     }
 
     /// Like [`open`](Self::open), while etcd runs. A snapshot that it has just sent stands in for
@@ -56,23 +61,43 @@ impl MemberDirectory {
         learners_max: usize,
         snapshot: File,
     ) -> Result<Self, ReadError> {
-        let read = || Wal::read(wal_dir.unwrap_or(&member.join("wal")));
+        let read = |from| Wal::read(wal_dir.unwrap_or(&member.join("wal")), from);
         // A write in progress looks like damage, but only damage stays in one place.
-        let read = || read().or_else(|_| read());
-        let mut wal = read()?;
-        wal.has_data_after_end = wal.has_data_after_end
-            && read().map(|again| again.has_data_after_end && again.last() == wal.last())?;
-        Self::recover(member, wal, snapshot, learners_max)
+        let read = |from| read(from).or_else(|_| read(from));
+        let read = |from| {
+            let mut wal = read(from)?;
+            wal.has_data_after_end = wal.has_data_after_end
+                && read(from)
+                    .map(|again| again.has_data_after_end && again.last() == wal.last())?;
+            Ok(wal)
+        };
+        Self::recover(member, read, snapshot, learners_max)
+    }
+
+    /// Returns the log from the entry at `index` on, as far as etcd has not purged it.
+    pub fn wal_from(&self, index: u64) -> Result<Arc<Wal>, ReadError> {
+        let mut wal = self.extended_wal.lock();
+        if let Some(extended) = wal.extended(index)? {
+            *wal = Arc::new(extended);
+        }
+        Ok(Arc::clone(&wal))
     }
 
     fn recover(
         member: &Path,
-        wal: Wal,
+        read_wal: impl Fn(u64) -> Result<Wal, ReadError>,
         _lock: File,
         learners_max: usize,
     ) -> Result<Self, ReadError> {
         let (mut database, mut path) = (_lock.try_clone()?, member.join("snap/db"));
         let mut backend = Backend::read(&database).map_err(ReadError::at(&path))?;
+        let from = last_snap_index(member).min(backend.applied_index);
+        let mut wal = read_wal(from)?;
+        // etcd stopped before its WAL had recorded that snapshot, so an earlier one counts.
+        if wal.snapshots.last().map_or(0, |it| it.index) < from {
+            wal = read_wal(0)?;
+        }
+        let wal = Arc::new(wal);
         let snapshot = wal.snapshots.last().copied().filter(|it| it.index > 0);
         // etcd stopped while it installed a snapshot from the leader.
         if let Some(LogId { index, .. }) = snapshot.filter(|it| it.index > backend.applied_index)
@@ -93,8 +118,16 @@ impl MemberDirectory {
         let membership =
             snapshot.map(|id| read_snapshot(member, id)).transpose()?.unwrap_or_default();
         let voter_sets = vec![membership.voters()];
-        let mut directory =
-            Self { database, database_path: path, backend, wal, membership, voter_sets, _lock };
+        let mut directory = Self {
+            database,
+            database_path: path,
+            backend,
+            extended_wal: Mutex::new(Arc::clone(&wal)),
+            wal,
+            membership,
+            voter_sets,
+            _lock,
+        };
         directory.apply_conf_changes(snapshot.map_or(0, |it| it.index), learners_max)?;
         Ok(directory)
     }
@@ -145,6 +178,14 @@ impl MemberDirectory {
         }
         Ok(())
     }
+}
+
+/// Returns the index of the newest `.snap` file, or 0.
+fn last_snap_index(member: &Path) -> u64 {
+    let paths =
+        fs::read_dir(member.join("snap")).into_iter().flatten().flatten().map(|it| it.path());
+    let snaps = paths.filter(|path| path.extension().is_some_and(|it| it == "snap"));
+    snaps.filter_map(|path| index_in_name(&path)).max().unwrap_or(0)
 }
 
 fn read_snapshot(member: &Path, LogId { term, index }: LogId) -> Result<Membership, ReadError> {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::ReadError;
 use super::fields::{field, fields};
 use super::wal::ATTRIBUTES;
+use crate::types::etcd_records::address_of;
 
 const ADD_VOTER: u64 = 0;
 const REMOVE: u64 = 1;
@@ -45,6 +46,11 @@ pub struct Membership {
 impl Member {
     pub(super) fn parse(json: &[u8]) -> Result<Self, ReadError> {
         serde_json::from_slice(json).map_err(|_| ReadError::Damaged("a member is malformed"))
+    }
+
+    /// Returns the address of the first peer URL.
+    pub fn peer_address(&self) -> Option<String> {
+        address_of(self.peer_urls().first()?)
     }
 
     pub fn peer_urls(&self) -> &[String] {

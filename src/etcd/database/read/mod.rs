@@ -14,6 +14,7 @@ mod directory;
 pub(super) mod fields;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod hash;
 mod membership;
 mod position;
 pub(super) mod wal;
@@ -22,9 +23,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub use accounts::Accounts;
-pub(super) use backend::alarm_of;
+pub(super) use backend::change_alarm;
 pub use backend::{Backend, change_of, visit_changes};
 pub use directory::MemberDirectory;
+pub use hash::hash_of;
 pub use membership::{Member, Membership};
 pub use wal::Wal;
 

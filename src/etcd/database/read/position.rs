@@ -1,8 +1,13 @@
 //! How far a member's log and database reach, for a comparison with those of another member.
 
+use prost::Message;
+
 use super::bolt::Bolt;
-use super::{MemberDirectory, ReadError, Wal};
-use crate::types::takeover::Anchor;
+use super::fields::{field, fields};
+use super::wal::{ALARM, Kind};
+use super::{MemberDirectory, ReadError, Wal, change_alarm};
+use crate::types::etcd_records::Alarm;
+use crate::types::takeover::{Anchor, Extent, Span};
 use crate::types::{LogId, Revision};
 
 impl Wal {
@@ -26,6 +31,27 @@ impl Wal {
 }
 
 impl MemberDirectory {
+    pub fn extent(&self) -> Result<Extent, ReadError> {
+        let revision = self.database_revision().map_err(ReadError::at(&self.database_path))?;
+        Ok(Extent {
+            committed: self.last_committed().unwrap_or(LogId { term: 0, index: 0 }),
+            applied_index: self.backend.applied_index,
+            span: Span { compacted: self.backend.compact_revision, revision },
+        })
+    }
+
+    /// Returns a member for which a CORRUPT alarm is active at the end of the log.
+    pub fn corrupt_member(&self) -> Result<Option<u64>, ReadError> {
+        let mut alarms = self.backend.alarms.clone();
+        let entries = self.wal.after(self.backend.applied_index)?;
+        for entry in entries.iter().filter(|it| it.kind == Kind::Request(ALARM)) {
+            let data = self.wal.data(entry)?;
+            let request = field(&fields(&data).unwrap_or_default(), ALARM).1;
+            change_alarm(&mut alarms, Message::decode(request)?);
+        }
+        Ok(alarms.into_iter().find(|(kind, _)| *kind == Alarm::Corrupt).map(|(_, member)| member))
+    }
+
     /// Returns the revision of the database, which may lack the last entries of the log.
     pub fn database_revision(&self) -> Result<u64, ReadError> {
         let last = Bolt::open(&self.database)?.last_key(b"key")?.unwrap_or_default();

@@ -6,13 +6,18 @@
 //!   entry     protobuf: 1 type | 2 term | 3 index | 4 data
 //! ```
 //!
+//! A file is named `SEQUENCE-INDEX.wal`, after the entry that was next when etcd created it. So a
+//! reader can skip the files before the entry that it needs.
+//!
 //! etcd does not sync its commit index, so after a crash an acknowledged write may look uncommitted.
 //! Every entry counts, as it does for a member that wins an election.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek as _};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::ReadError;
 use super::fields::{field, fields};
@@ -24,7 +29,8 @@ const HARD_STATE: u64 = 3;
 const CHECKSUM: u64 = 4;
 const SNAPSHOT: u64 = 5;
 
-/// The field of `InternalRaftRequest`.
+// Fields of `InternalRaftRequest`.
+pub(in super::super) const ALARM: u64 = 10;
 pub(super) const ATTRIBUTES: u64 = 1301;
 
 const RECORD_BYTES_MAX: u64 = 128 << 20;
@@ -51,7 +57,10 @@ pub struct Wal {
     /// log, and only this reveals that it is not.
     pub(super) has_data_after_end: bool,
     entries: Vec<Entry>,
-    files: Vec<File>,
+    /// All files, in order. They stay open because the fence renames their directory.
+    files: Arc<[(PathBuf, File)]>,
+    /// The files that were read.
+    scanned: Range<usize>,
 }
 
 /// An entry, and where its record is.
@@ -78,7 +87,8 @@ pub enum Kind {
 }
 
 impl Wal {
-    pub fn read(directory: &Path) -> Result<Self, ReadError> {
+    /// Reads the file that has the entry at `from`, and all later ones.
+    pub fn read(directory: &Path, from: u64) -> Result<Self, ReadError> {
         let list = || {
             fs::read_dir(directory)?
                 .map(|entry| Ok(entry?.path()))
@@ -87,17 +97,10 @@ impl Wal {
         let mut paths = list().map_err(ReadError::at(directory))?;
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "wal"));
         paths.sort();
-        let (mut wal, mut checksum) = (Self::default(), None);
-        for path in &paths {
-            let file = File::open(path).map_err(ReadError::at(path))?;
-            let mut reader = BufReader::with_capacity(BUFFER_BYTES, &file);
-            wal.scan(&mut reader, &mut checksum).map_err(ReadError::at(path))?;
-            wal.has_data_after_end |= !is_all_zeros(reader).map_err(ReadError::at(path))?;
-            if wal.is_torn && Some(path) != paths.last() {
-                return Err(ReadError::at(path)(ReadError::invalid("it is truncated or damaged")));
-            }
-            wal.files.push(file);
-        }
+        let open =
+            |path: &PathBuf| Ok((path.clone(), File::open(path).map_err(ReadError::at(path))?));
+        let files: Arc<[_]> = paths.iter().map(open).collect::<Result<_, ReadError>>()?;
+        let mut wal = Self::scan_files(&files, file_of(&files, from)..files.len())?;
         if wal.member_id == 0 {
             return Err(ReadError::at(directory)(ReadError::invalid("it holds no WAL")));
         }
@@ -106,6 +109,43 @@ impl Wal {
         wal.snapshots.sort();
         if wal.entries.last().map(|last| &last.id) < wal.snapshots.last() {
             wal.entries.clear();
+        }
+        Ok(wal)
+    }
+
+    /// Extends the log back to the entry at `from`. Returns `None` if no file was skipped for it.
+    pub(super) fn extended(&self, from: u64) -> Result<Option<Self>, ReadError> {
+        let skipped = file_of(&self.files, from)..self.scanned.start;
+        let Some(first) = self.entries.first().filter(|_| !skipped.is_empty()) else {
+            return Ok(None);
+        };
+        let Self { mut entries, mut snapshots, files, scanned, .. } =
+            Self::scan_files(&self.files, skipped)?;
+        entries.retain(|it| it.id.index < first.id.index);
+        entries.extend(&self.entries);
+        snapshots.extend(&self.snapshots);
+        snapshots.sort();
+        Ok(Some(Self {
+            entries,
+            snapshots,
+            files,
+            scanned: scanned.start..self.scanned.end,
+            ..*self
+        }))
+    }
+
+    fn scan_files(files: &Arc<[(PathBuf, File)]>, range: Range<usize>) -> Result<Self, ReadError> {
+        let (scanned, mut checksum) = (range.start..range.start, None);
+        let mut wal = Self { files: Arc::clone(files), scanned, ..Self::default() };
+        for (path, file) in &files[range] {
+            let mut reader = BufReader::with_capacity(BUFFER_BYTES, file);
+            reader.rewind().map_err(ReadError::at(path))?;
+            wal.scan(&mut reader, &mut checksum).map_err(ReadError::at(path))?;
+            wal.has_data_after_end |= !is_all_zeros(reader).map_err(ReadError::at(path))?;
+            wal.scanned.end += 1;
+            if (wal.is_torn || wal.has_data_after_end) && wal.scanned.end < files.len() {
+                return Err(ReadError::at(path)(ReadError::invalid("it is truncated or damaged")));
+            }
         }
         Ok(wal)
     }
@@ -136,7 +176,7 @@ impl Wal {
 
     pub fn data(&self, entry: &Entry) -> Result<Vec<u8>, ReadError> {
         let mut record = vec![0; entry.bytes];
-        self.files[entry.file].read_exact_at(&mut record, entry.offset)?;
+        self.files[entry.file].1.read_exact_at(&mut record, entry.offset)?;
         let entry = fields(&record).and_then(|record| fields(field(&record, 3).1));
         Ok(field(&entry.ok_or(ReadError::invalid("the WAL has changed"))?, 4).1.to_vec())
     }
@@ -193,13 +233,24 @@ impl Wal {
                     _ => Kind::Unknown,
                 };
                 let id = LogId { term: second, index: third };
-                self.entries.push(Entry { id, kind, file: self.files.len(), offset, bytes });
+                self.entries.push(Entry { id, kind, file: self.scanned.end, offset, bytes });
             }
             CHECKSUM => {}
             _ => return None,
         }
         Some(())
     }
+}
+
+/// Returns the index in the name of a WAL file or a `.snap` file.
+pub(super) fn index_in_name(path: &Path) -> Option<u64> {
+    u64::from_str_radix(path.file_stem()?.to_str()?.split_once('-')?.1, 16).ok()
+}
+
+/// Returns the number of the last file that was created before the entry at `index`, or else 0.
+fn file_of(files: &[(PathBuf, File)], index: u64) -> usize {
+    let is_before = |path| index_in_name(path).is_some_and(|first| first <= index);
+    files.iter().rposition(|(path, _)| is_before(path)).unwrap_or(0)
 }
 
 /// Returns the type and data of a record that continues the checksum.
