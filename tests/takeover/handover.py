@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import wait_for
 from tests.takeover.client import expect_same
+from tests.takeover.faults import overwrite
 from tests.takeover.members import WAITING, client_of, copy
 from tests.takeover.recovery import Writer, dump, frozen
 
@@ -186,6 +187,28 @@ def purged(cluster):
     wait_for("etcd to purge its WAL", lambda: not oldest.exists())
     cluster.kill()
     fall_back(cluster, first, second, "does not continue from entry")
+
+
+def older_files(cluster):
+    """A member reads an old WAL file only if another needs it, and damage there only makes the changeover slower."""
+    cluster.add("abc")
+    cluster.start(snapshot_count=5)
+    first, second, leader = followers_first(cluster)
+    cluster.check()
+    first.server.stop()
+    cluster.check(second)
+    client = client_of(leader)
+    for _ in range(80):
+        client.call("Txn", failure=[{"put": {"key": b"unused", "value": bytes(1_000_000)}}])
+    cluster.check(second, leader)
+    second.server.stop(signal.SIGTERM)
+    restore = save(cluster)
+    hand_over(cluster, first, second)
+    cluster.check(first, second)
+    restore()
+    oldest, _ = sorted(second.data.glob("member/wal/*.wal"))
+    overwrite(oldest, 500_000, b"damage")
+    fall_back(cluster, first, second, "damaged")
 
 
 def decided_otherwise(cluster):

@@ -5,10 +5,12 @@ import shutil
 import signal
 from pathlib import Path
 
+import grpc
+
 from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.process import run
 from tests.harness.waiting import TIMEOUT_S
-from tests.takeover.members import WayBack, digests
+from tests.takeover.members import WayBack, client_of, digests
 
 REMOVED = "permanently removed"
 
@@ -98,6 +100,8 @@ def back_from_halfway(cluster):
         run("mount", "--bind", volume, volume)
         (volume / "lost+found").mkdir()
     change_over(cluster)
+    cluster.tool(a, "snapshot", "save", "earlier.db", "--format=etcd", "--no-auth")
+    cluster.check(a, b)
     way_back = WayBack(cluster, a)
     # The operator restores by hand, and forgets the old WAL.
     run("etcdutl", "snapshot", "restore", "for etcd.db", "--data-dir=by-hand")
@@ -105,6 +109,8 @@ def back_from_halfway(cluster):
     # A failure leaves the member as it was.
     aside = Path("for etcd.db").rename("not copied")
     refused(way_back.restore, a, saying="for etcd.db")
+    Path("earlier.db").rename("for etcd.db")
+    refused(way_back.restore, a, saying="is not the file that was saved")
     cluster.replace(a).wait_logged()
     aside.rename("for etcd.db")
     for member in (a, b):
@@ -117,3 +123,54 @@ def back_from_halfway(cluster):
     expect(all((it / "lost+found").is_dir() for it in volumes), "a file of the operator was moved")
     cluster.replace_all()
     cluster.check()
+
+
+def last_watch(cluster):
+    """On the way back, the last Chainfire member ends a watch that would otherwise wait for a quorum."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.replace_all()
+    responses = client_of(c, timeout_s=TIMEOUT_S).watch(key=b"k")
+    next(responses)
+    way_back = WayBack(cluster, a)
+    cluster.check(way_back.restore(a), way_back.restore(b))
+    try:
+        end = next(responses)
+    except grpc.RpcError as error:
+        end = error.code()
+    expect_equal(end, grpc.StatusCode.UNAVAILABLE, "the end of the watch")
+
+
+def back_without_quorum(cluster):
+    """One of the two Chainfire members has lost its disk, and the third host still has etcd's old files."""
+    a, b, _ = cluster.add("abc")
+    b.flags["wal_dir"] = "b.wal"
+    change_over(cluster)
+    cluster.kill()
+    shutil.rmtree(a.data)
+    a.data.mkdir(mode=0o700)
+    way_back = WayBack(cluster, b)
+    cluster.check(*map(way_back.restore, cluster.members))
+
+
+def while_receiving(cluster):
+    """Needs a debug build. The last host forwards its clients until it has the data, also after a restart."""
+    *_, c = cluster.members or cluster.add("abc")
+    change_over(cluster)
+    (hold := Path("hold/snapshot.piece")).parent.mkdir()
+    hold.touch()
+    c.environment = ["CHAINFIRE_HOLD_DIR=hold"]
+    for _ in range(2):
+        cluster.check(cluster.replace(c, stop=signal.SIGKILL))
+        expect("ready node=" not in c.server.log.read_text(), "the snapshot was not held")
+    if c.client_flags:
+        refused(c.curl, "--cacert", "ca.crt", f"{c.url}/version")
+    hold.unlink()
+    c.wait_logged()
+    expect_equal(client_of(c).call("Status")["header"]["member_id"], c.listed()["c"]["ID"], "the member that serves")
+    cluster.check()
+
+
+def while_receiving_tls(cluster):
+    cluster.add_with_tls("abc")
+    while_receiving(cluster)

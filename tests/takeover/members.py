@@ -25,6 +25,11 @@ def seeds():
     return [it for first, last in spans for it in range(first, last + 1)]
 
 
+def etcd_programs():
+    """Those of ETCDS=PATH:..., for a cluster of mixed versions."""
+    return [Path(it) for it in os.environ.get("ETCDS", shutil.which("etcd")).split(":")]
+
+
 def digests(directory):
     files = (it for it in directory.rglob("*") if it.is_file())
     return {str(it.relative_to(directory)): hashlib.sha1(it.read_bytes()).hexdigest() for it in files}
@@ -55,7 +60,8 @@ class WayBack:
 
     def __init__(self, cluster, member, authentication="--no-auth"):
         self.cluster = cluster
-        self.printed = cluster.tool(member, "snapshot", "save", "for etcd.db", "--format=etcd", authentication, "--read-only", "--force")
+        source = "--read-only" if member.server.is_running() else f"--from-data-dir={member.data}"
+        self.printed = cluster.tool(member, "snapshot", "save", "for etcd.db", "--format=etcd", authentication, source, "--force")
         self.absent = [it for it in cluster.members if it.program != cluster.ours or not it.server.is_running()]
 
     def restore(self, member):

@@ -1,31 +1,52 @@
-"""An operator who replaces, stops, rolls back, wipes, forces and goes back in a random order."""
+"""An operator who checks, replaces, stops, rolls back, wipes, forces, restores and goes back in a random order."""
 
 import contextlib
 import itertools
 import random
 import shutil
 import signal
+import time
 from functools import partial
 from pathlib import Path
 
 import grpc
 
-from tests.harness.checks import expect, expect_equal
+from tests.aged.past import Past, prefix
+from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.history import History
 from tests.harness.threads import repeating
 from tests.harness.waiting import TIMEOUT_S, wait_for
 from tests.takeover.client import ALL
-from tests.takeover.members import METRICS, WayBack, client_of, is_ready, seeds
+from tests.takeover.copies import DIFFERS, change_value, database_of, restore_backup
+from tests.takeover.members import (
+    METRICS,
+    WayBack,
+    client_of,
+    etcd_programs,
+    is_ready,
+    seeds,
+)
 
-STEPS = 18
+STEPS = 24
+NEW, SLOTS = prefix(b"new/"), prefix(b"slot/")
+LEASE, MARKER = 1, b"a value that the operator damages"
+
+
+def slots_of(key):
+    """The key that is updated along with a new key, and the one that is deleted."""
+    number = int(key.removeprefix(NEW["key"]))
+    return b"slot/%d" % (number % 7), b"slot/%d" % ((number + 3) % 7)
 
 
 class Recorder:
-    """Writes new keys through every member, and watches each. Every revision is one such write."""
+    """Writes new keys through every member, and watches each. Every revision after the aged ones has one."""
 
     def __init__(self, members):
         self.clients = {it: client_of(it, timeout_s=2) for it in members}
-        self.numbers = itertools.count()
+        self.numbers, client = itertools.count(), client_of(members[0])
+        client.call("LeaseGrant", ID=LEASE, TTL=100_000)
+        self.start = client.call("Put", key=b"marker", value=MARKER)["header"]["revision"]
+        self.aged = [client_of(it).call("Range", **ALL)["kvs"] for it in members][-1]
         self.forget()
 
     def forget(self):
@@ -35,27 +56,40 @@ class Recorder:
         return repeating(*(partial(act, it) for it in self.clients for act in (self.write, self.follow)), interval_s=0.15)
 
     def write(self, member):
-        key = b"%d" % next(self.numbers)
-        return self.writes.record(lambda: (self.clients[member].call("Put", key=key)["header"]["revision"], key))
+        key = b"new/%d" % next(self.numbers)
+        updated, deleted = slots_of(key)
+        changes = [{"put": {"key": key}}, {"put": {"key": updated, "value": key, "lease": LEASE}}, {"del": {"key": deleted}}]
+        return self.writes.record(lambda: (self.clients[member].call("Txn", success=changes)["header"]["revision"], key))
 
     def follow(self, member):
         seen = self.events[member]
         with contextlib.suppress(grpc.RpcError):
-            for response in self.clients[member].watch(**ALL, start_revision=max(seen, default=1) + 1):
+            for response in self.clients[member].watch(**NEW, start_revision=max(seen, default=self.start) + 1):
                 if compacted := response.get("compact_revision"):
                     seen[compacted] = None
                 for pair in (it["kv"] for it in response.get("events", [])):
-                    expect_equal(pair["mod_revision"], max(seen, default=1) + 1, f"the next event of {member.name}")
+                    expect_equal(pair["mod_revision"], max(seen, default=self.start) + 1, f"the next event of {member.name}")
                     seen[pair["mod_revision"]] = pair["key"]
 
     def verify(self, member):
         """A second store would have given one revision to two keys."""
         wait_for(f"a write through {member.name}", partial(self.write, member))
         known = self.writes.results() + [it for seen in self.events.values() for it in seen.copy().items() if it[1]]
-        pairs = wait_for("a read", lambda: self.clients[member].call("Range", **ALL))["kvs"]
+        pairs = wait_for("a read", lambda: self.clients[member].call("Range", **NEW))["kvs"]
         lost = set(known) - {(it["mod_revision"], it["key"]) for it in pairs}
         expect(not lost, f"{member.name} lacks {sorted(lost)}")
         wait_for("the watch", lambda: max(self.events[member].copy(), default=0) >= max(known)[0])
+
+    def verify_all(self, member):
+        """The aged pairs are unchanged, and the new keys determine the slots."""
+        pairs, slots = wait_for("a read", lambda: client_of(member).call("Range", **ALL))["kvs"], {}
+        expect([it for it in pairs if it["mod_revision"] <= self.start] == self.aged, f"the aged pairs of {member.name} differ")
+        for _, key in sorted((it["mod_revision"], it["key"]) for it in pairs if it["key"].startswith(NEW["key"])):
+            updated, deleted = slots_of(key)
+            slots[updated] = (key, LEASE)
+            slots.pop(deleted, None)
+        found = {it["key"]: (it["value"], it["lease"]) for it in pairs if it["key"].startswith(SLOTS["key"])}
+        expect_equal(found, slots, f"the slots of {member.name}")
 
 
 class Operator:
@@ -63,7 +97,8 @@ class Operator:
 
     def __init__(self, cluster, seed):
         self.cluster, self.random, self.recorder = cluster, random.Random(seed), Recorder(cluster.members)
-        self.actions, self.has_new_token = [], False
+        self.actions, self.has_new_token, self.users = [], False, set()
+        self.etcds = {it: it.program for it in cluster.members}
         self.begin_on_etcd()
 
     def begin_on_etcd(self):
@@ -116,7 +151,7 @@ class Operator:
         if member in self.wiped and not (self.has_changed_over and self.serving()):
             return False
         self.stop(member)
-        self.cluster.replace(member, program=self.cluster.program)
+        self.cluster.replace(member, program=self.etcds[member])
         self.programs[member] = "etcd"
         if member in self.wiped and self.has_new_token:
             # Its flags now give another cluster ID, and Chainfire must never stop another cluster's member.
@@ -153,6 +188,7 @@ class Operator:
         for other in others:
             other.server.process.wait(TIMEOUT_S)
         self.recorder.forget()
+        self.users.clear()
         self.cluster.members, self.programs, self.wiped = [member], {member: "chainfire"}, set()
         return True
 
@@ -161,6 +197,12 @@ class Operator:
             return False
         way_back, left = WayBack(self.cluster, member), list(self.cluster.members)
         self.random.shuffle(left)
+        if Path("earlier.db").exists():
+            saved = Path("for etcd.db").rename("saved.db")
+            Path("earlier.db").rename("for etcd.db")
+            refused(way_back.restore, left[-1], saying="is not the file")
+            saved.rename("for etcd.db")
+        shutil.copy("for etcd.db", "earlier.db")
         while left:
             left[-1].data.mkdir(exist_ok=True)
             way_back.restore(left.pop())
@@ -169,6 +211,64 @@ class Operator:
         self.has_new_token = True
         self.begin_on_etcd()
         return True
+
+    def interrupt(self, member):
+        """Kills and restarts a member of the changeover that this replacement begins."""
+        ours = [*self.running("chainfire"), member]
+        if self.has_changed_over or self.programs[member] == "chainfire" or not self.is_majority(ours) or not self.replace(member):
+            return False
+        time.sleep(self.random.random())
+        victim = self.random.choice(ours)
+        victim.server.stop()
+        return self.replace(victim)
+
+    def check(self, member):
+        return member in self.running("etcd") and member in self.serving() and self.cluster.plan(member)
+
+    def administer(self, member):
+        """Compacts, adds a user, and raises an alarm for a moment."""
+        if member not in self.serving():
+            return False
+        client, user = client_of(member), f"user{len(self.actions)}"
+        client.attempt("Compact", revision=max(self.recorder.writes.results(), default=[1])[0] - 1)
+        if client.attempt("UserAdd", name=user, options={"no_password": True}):
+            self.users.add(user)
+        for action in (1, 2):
+            wait_for("the alarm", partial(client.call, "Alarm", action=action, memberID=7, alarm=1))
+        return True
+
+    def has_whole_etcd(self):
+        return len(self.running("etcd")) == len(self.cluster.members) >= 3
+
+    def damage(self, member):
+        """Tries to replace a member in whose database one byte differs."""
+        if not self.has_whole_etcd():
+            return False
+        member.ctl("defrag")
+        self.stop(member)
+        intact = database_of(member).read_bytes()
+        change_value(member, MARKER)
+        self.cluster.replace(member).expect_exit(1, f"Replace member {member.name}:")
+        database_of(member).write_bytes(intact)
+        return self.roll_back(member)
+
+    def restore(self, member):
+        """Restores a backup on all other hosts, while this member waits. It follows once it has refused."""
+        if not self.has_whole_etcd() or self.has_new_token:
+            return False
+        others = [it for it in self.cluster.members if it is not member]
+        member.ctl("snapshot", "save", "backup.db")
+        self.replace(member)
+        for other in others:
+            other.server.stop()
+        for other in others:
+            restore_backup(self.cluster, other)
+        self.recorder.forget()
+        for other in others:
+            other.start()
+        member.expect_exit(1, DIFFERS)
+        restore_backup(self.cluster, member)
+        return self.roll_back(member)
 
     def act(self, action, member):
         self.actions.append(f"{action.__name__} {member.name}")
@@ -190,6 +290,7 @@ class Operator:
 
     def play(self):
         weights = {self.replace: 10, self.stop: 1, self.roll_back: 2, self.wipe: 3, self.force: 1, self.go_back: 2}
+        weights |= {self.interrupt: 10, self.check: 3, self.administer: 1, self.damage: 5, self.restore: 5}
         with self.recorder.running():
             while len(self.actions) < STEPS:
                 (action,) = self.random.choices(list(weights), list(weights.values()))
@@ -201,17 +302,24 @@ class Operator:
                 if self.programs[member] != "chainfire":
                     self.act(self.replace, member)
             expect_equal(len(self.serving()), len(self.cluster.members), "the members that serve at the end")
+        for member in self.cluster.members:
+            self.recorder.verify_all(member)
+            expect(self.users <= set(client_of(member).call("UserList").get("names", [])), f"{member.name} lacks a user")
 
 
 def operators(cluster):
-    """The seed decides the number of members too."""
-    hosts, writes = cluster.add("abcde"), 0
+    """The seed decides the number of members too, and whether there are TLS and a learner that never starts."""
+    plain, with_tls, writes = cluster.add("abcde"), cluster.add_with_tls("fghij")[5:], 0
     for seed in seeds():
+        hosts = plain if seed % 2 else with_tls
         cluster.members = hosts[: 1 + (seed - 1) % 5]
-        for member in cluster.members:
-            member.program, member.data = cluster.program, Path(f"{member.name}-{seed}.etcd")
+        for member, program in zip(cluster.members, itertools.cycle(etcd_programs())):
+            member.program, member.data = program, Path(f"{member.name}-{seed}.etcd")
             member.flags |= METRICS | {"data_dir": member.data, "snapshot_count": 50}
         cluster.start()
+        Past(client_of(hosts[0]), seed, keys=300, value_bytes=200).write()
+        if seed % 3 == 0:
+            wait_for("a learner", partial(hosts[0].ctl, "member", "add", "learner", "--learner", "--peer-urls=http://127.0.0.1:9000"))
         operator = Operator(cluster, seed)
         try:
             operator.play()

@@ -86,6 +86,20 @@ def removed(cluster):
     cluster.check(d)
 
 
+def moved(cluster):
+    """A member gets another peer URL while the first one waits."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.replace(a).wait_logged()
+    b.listen_for_peers("http", 2390)
+    b.ctl("member", "update", f"{b.listed()['b']['ID']:x}", f"--peer-urls={b.peer_url}")
+    b.flags["initial_cluster"] = cluster.initial()
+    cluster.replace(b).wait_logged("ready node=")
+    cluster.check(a, b)
+    cluster.replace(c).wait_logged()
+    cluster.check()
+
+
 def v2_keys(cluster):
     """The check finds them while etcd runs, and its advice works."""
     a, *_ = cluster.add("abc")
