@@ -52,7 +52,7 @@ def copy_of(cluster, member):
 
 
 def directory_of(member):
-    lines = [it for it in member.server.log.read_text().splitlines() if "archiving; a restore" in it]
+    lines = [it for it in member.server.log.read_text().splitlines() if re.search("archiving(; a restore| without encryption)", it)]
     expect(lines, f"{member.name} has not opened its archive")
     return re.search(r"(s3|file)://\S+/[0-9a-f]{32}", lines[-1])[0]
 
