@@ -54,7 +54,7 @@ pub struct PeerCalls {
     peers: RaftPeers,
     snapshots: SnapshotHandle,
     members: MembershipHandle,
-    auth: AuthHandle,
+    auth: Arc<AuthHandle>,
     audit: AuditLog,
     metrics: NodeMetrics,
 }
@@ -69,7 +69,7 @@ impl PeerCalls {
         audit: AuditLog,
         metrics: NodeMetrics,
     ) -> Self {
-        Self { peers, snapshots, members, auth, audit, metrics }
+        Self { peers, snapshots, members, auth: Arc::new(auth), audit, metrics }
     }
 
     /// Reports that the last connection from a peer has closed.
