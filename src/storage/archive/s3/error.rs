@@ -82,6 +82,7 @@ mod tests {
     use object_store::{ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 
     use super::*;
+    use crate::storage::archive::ArchiveError;
 
     /// Answers every request with a status and an error code, or is unreachable.
     #[derive(Clone, Copy, Debug)]
@@ -131,7 +132,11 @@ mod tests {
                 store.put(&"a".into(), "b".into()).await.unwrap_err(),
                 store.list_with_delimiter(None).await.unwrap_err(),
             ] {
-                assert!(advice(&error).unwrap_or("no advice").contains(expected), "{error}");
+                let shown = match super::response(&error) {
+                    Response::Cold => ArchiveError::Cold { url: String::new() }.to_string(),
+                    _ => advice(&error).unwrap_or("no advice").to_owned(),
+                };
+                assert!(shown.contains(expected), "{error}");
             }
         }
     }
