@@ -25,12 +25,15 @@ const P224: AlgorithmIdentifier = AlgorithmIdentifier::from_slice(
     b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x21",
 );
 
+/// Verifies the signature of a digest on one curve.
+type Verify = fn(key: &[u8], Digest, signature: &[u8]) -> Result<(), p521::ecdsa::Error>;
+
 /// One curve with one hash.
 #[derive(Debug)]
 struct Verifier {
     curve: AlgorithmIdentifier,
     hash: SignatureScheme,
-    verify: fn(key: &[u8], Digest, signature: &[u8]) -> Result<(), p521::ecdsa::Error>,
+    verify: Verify,
 }
 
 macro_rules! verifier {
