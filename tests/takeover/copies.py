@@ -1,5 +1,6 @@
 """Members whose data differs stop the takeover before the fence, and healthy members never do."""
 
+import contextlib
 import random
 import re
 import shutil
@@ -12,15 +13,17 @@ from tests.harness.threads import repeating
 from tests.harness.waiting import expect_throughout, wait_for
 from tests.takeover.faults import expect_refused
 from tests.takeover.handover import (
+    FINISHED,
     followers_first,
     not_converting,
     replace,
     save,
+    wait_finished,
     wait_serving,
 )
 from tests.takeover.members import WAITING, client_of, etcd_programs
 
-DIFFERS = "differs from that of"
+DIFFERS, DISPUTED = "differs from that of", "but its log leads to"
 APPLIED_INDEX = re.compile(rb"consistent_index\0.{7}", re.DOTALL)
 
 
@@ -53,6 +56,10 @@ def restore_backup(cluster, member, *flags):
 
 def is_unfenced(cluster):
     return not any((it.data / "member.etcd").exists() for it in cluster.members)
+
+
+def expect_unfenced(cluster):
+    expect_throughout(2, lambda: is_unfenced(cluster), "a member has fenced")
 
 
 def expect_named(cluster, bad):
@@ -122,12 +129,96 @@ def lost_by_the_second(cluster):
     lose_writes(cluster, b)
     c.server.stop(signal.SIGTERM)
     cluster.replace(a).wait_logged(WAITING)
-    cluster.replace(b).wait_logged("converted the log")
-    a.wait_logged("but its log leads to")
-    expect_throughout(2, lambda: is_unfenced(cluster), "a member has fenced")
+    cluster.replace(b).wait_logged(FINISHED)
+    a.wait_logged(DISPUTED)
+    expect_unfenced(cluster)
     b.server.stop()
     wait_serving(a, cluster.replace(c))
     wait_serving(cluster.replace(b))
+    cluster.check()
+
+
+def expect_replay_awaited(cluster, older, bad, absent):
+    """The older members convert after the bad one, and again after a restart. Then an absent voter returns."""
+    replace(cluster, bad)
+    for _ in range(2):
+        with contextlib.ExitStack() as holds:
+            for member in older:
+                holds.enter_context(not_converting(member))
+                replace(cluster, member)
+            for member in older:
+                wait_finished(bad, member)
+            expect_unfenced(cluster)
+        for member in older:
+            member.wait_logged(DISPUTED)
+        expect_unfenced(cluster)
+    bad.server.stop()
+    wait_serving(*older, cluster.replace(absent))
+    wait_serving(cluster.replace(bad))
+    cluster.check(*older, bad, absent)
+
+
+def lost_by_the_faster(cluster, names="abc"):
+    """Needs a debug build. A bare majority is replaced, and the member that lacks its last writes converts first."""
+    members = cluster.add(names)
+    cluster.start()
+    cluster.check()
+    *older, bad, absent = members[: len(members) // 2 + 2]
+    for member in older:
+        member.server.stop(signal.SIGTERM)
+    lose_writes(cluster, bad)
+    cluster.kill()
+    expect_replay_awaited(cluster, older, bad, absent)
+
+
+def lost_among_five(cluster):
+    lost_by_the_faster(cluster, "abcde")
+
+
+def lost_with_learner(cluster):
+    """A learner converts its own log, which is later than the older voter's. That does not settle their dispute."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    (learner,) = cluster.add("l")
+    wait_for("a learner", lambda: a.ctl("member", "add", "l", "--learner", f"--peer-urls={learner.peer_url}"))
+    learner.start(initial_cluster=cluster.initial(), initial_cluster_state="existing").wait_logged()
+    cluster.check(a)
+    a.server.stop(signal.SIGTERM)
+    cluster.check(b)
+    wait_for("the learner's copy", lambda: learner.ctl("get", max(cluster.pairs), "--consistency=s"))
+    learner.server.stop(signal.SIGTERM)
+    lose_writes(cluster, b)
+    cluster.kill()
+    cluster.replace(a).wait_logged(WAITING)
+    wait_finished(cluster.replace(b), a)
+    a.wait_logged(DISPUTED)
+    cluster.replace(learner).wait_logged(FINISHED)
+    expect_unfenced(cluster)
+    b.server.stop()
+    wait_serving(a, cluster.replace(c))
+    cluster.check(a, c)
+
+
+def no_replay(cluster):
+    """Needs a debug build. The awaited member cannot convert its data, and says so. The other two go on without it."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    client, key = client_of(b), b"long" * 20_000
+    client.call("Put", key=key)
+    cluster.check()
+    a.server.stop(signal.SIGTERM)
+    cluster.check(b)
+    client.call("DeleteRange", key=key)
+    client.call("Compact", revision=client.call("Put", key=b"k")["header"]["revision"], physical=True)
+    cluster.check(b, c)
+    for member in (b, c):
+        member.server.stop(signal.SIGTERM)
+    with not_converting(a):
+        wait_finished(replace(cluster, b), replace(cluster, a))
+    a.expect_exit(1, "80000 bytes")
+    expect(is_unfenced(cluster), "a member has fenced")
+    wait_serving(b, cluster.replace(c))
+    wait_serving(cluster.replace(a))
     cluster.check()
 
 

@@ -19,6 +19,7 @@ from tests.takeover.recovery import Writer, dump, frozen
 
 SOURCE, SERVING = "with this member's data", "ready node="
 CONVERTED, DECLINED = "converted etcd's data", "cannot use the log"
+FINISHED, COMPARED = "converted the log", "that of"
 
 
 def replace(cluster, member, crash_at=None):
@@ -59,10 +60,22 @@ def hand_over(cluster, first, second):
     wait_serving(first, second)
 
 
-def convert_whole(cluster, first, second):
+def wait_finished(member, compared_with):
+    """From then on, only the wait for a replay keeps the member from offering its conversion."""
+    member.wait_logged(FINISHED)
+    member.wait_logged(f"{COMPARED} {compared_with.name}")
+
+
+def overtake(cluster, first, second):
+    """The second member is running. It prefers its own conversion, if that is finished before the first one's."""
     with not_converting(first):
         replace(cluster, first)
-        replace(cluster, second).wait_logged(SOURCE)
+        wait_finished(second, first)
+    second.wait_logged(SOURCE)
+
+
+def convert_whole(cluster, first, second):
+    overtake(cluster, first, replace(cluster, second))
     wait_serving(first, second)
 
 
@@ -250,7 +263,10 @@ def handover_kills(cluster):
             if slower is second:
                 replace(cluster, victim)
                 wait_for("the first member's data directory", (first.data / "FORMAT").exists)
-        if slower is first:
+        if slower is first and point == "fetched":
+            overtake(cluster, first, second)
+        elif slower is first:
+            # It has voted, so the second member does not wait for another replay.
             with not_converting(first):
                 replace(cluster, first)
                 second.wait_logged(SOURCE)

@@ -44,12 +44,31 @@ impl Situation {
         let own = &self.own.elector;
         match own.step {
             ElectionStep::Waiting => {
-                let others = self.states.iter().map(|it| &it.elector).chain(&self.electors);
-                election::candidates(own, &Vec::from_iter(others.cloned()))
+                election::candidates(own, &Vec::from_iter(self.others().cloned()))
             }
             ElectionStep::Voted(rank) => vec![rank],
             _ => vec![own.rank],
         }
+    }
+
+    /// Returns whether an older voter may yet replay this member's log, or has disputed it.
+    ///
+    /// Without a dispute, that voter offers this log or its own. If its conversion fails, it exits
+    /// unless another offer [covers](Self::is_covered) it, so such an offer counts too.
+    pub(super) fn expects_replay(&self) -> bool {
+        let offered = self.states.iter().filter_map(|it| it.offer).map(|it| it.log).max();
+        self.others().any(|it| {
+            it.step == ElectionStep::Waiting
+                && it.rank < self.own.elector.rank
+                && self.is_voter(it.rank.member)
+                && offered.is_none_or(|log| log < it.rank)
+        })
+    }
+
+    /// Returns whether any known log has this member as a voter.
+    pub(super) fn is_voter(&self, member: u64) -> bool {
+        let mut sets = self.others().chain([&self.own.elector]).flat_map(|it| &it.voter_sets);
+        sets.any(|set| set.contains(&member))
     }
 
     /// Returns whether the new cluster starts with this member's offer.
@@ -80,6 +99,11 @@ impl Situation {
             (_, next) => Some(next),
         };
         next.unwrap_or(own.step)
+    }
+
+    /// Includes the members that are still converting. A member may appear twice.
+    fn others(&self) -> impl Iterator<Item = &Elector> {
+        self.states.iter().map(|it| &it.elector).chain(&self.electors)
     }
 
     fn is_converted(&self, log: Rank) -> bool {

@@ -22,7 +22,7 @@ use super::participant::{Participant, Shared};
 use super::routes::Router;
 use super::status::{Status, for_each_peer};
 use super::survey::Survey;
-use crate::types::takeover::{ElectionStep, Offer, Query, Rank, Report};
+use crate::types::takeover::{Offer, Query, Rank, Report};
 
 /// The pause before a voter that gave no answer is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -88,17 +88,16 @@ impl Review {
     }
 
     /// If no voter has reached the end of this member's database, only a replay of its log can show
-    /// that writes are missing there. So it waits for a member that is ready to replay it.
+    /// that writes are missing there, so it waits for one. A learner offers nothing, because that
+    /// would end such a wait.
     pub(super) fn may_offer(&self, offer: Offer, situation: &Situation) -> bool {
         let own = situation.own.elector.rank;
-        let awaits_replay = offer.log == own
-            && !self.verdicts.values().any(|it| matches!(it, Verdict::Same { is_whole: true, .. }))
-            && situation
-                .electors
-                .iter()
-                .any(|it| it.rank < own && it.step == ElectionStep::Waiting)
-            && situation.states.iter().all(|it| it.offer.is_none());
-        self.is_complete && !awaits_replay && !situation.candidates().is_empty()
+        let is_confirmed =
+            self.verdicts.values().any(|it| matches!(it, Verdict::Same { is_whole: true, .. }));
+        self.is_complete
+            && !situation.candidates().is_empty()
+            && situation.is_voter(own.member)
+            && (offer.log != own || is_confirmed || !situation.expects_replay())
     }
 }
 
