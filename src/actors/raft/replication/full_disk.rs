@@ -13,7 +13,7 @@ use super::Replication;
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
 use crate::storage::budget::entries_growth;
-use crate::types::LogEntryPayload;
+use crate::types::{LogEntry, LogEntryPayload};
 
 /// A shorter pause is not reported, because a flush or a purge may end it.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -84,22 +84,81 @@ impl Replication {
         if budget.writable == 0 || holds_back {
             return Some((0, budget.margin_missing.max(1)));
         }
-        // An entry in the log must be applied, so its changes need space as well.
-        let needed = |bytes| bytes + entries_growth(bytes);
-        let (next, mut unapplied) = (self.next_index(), self.engine.log().bytes_after(applied));
-        let new = request.entries.iter().enumerate().filter(|(_, it)| it.log_id.index >= next);
-        for (position, entry) in new {
-            if needed(unapplied) > budget.writable {
-                return Some((position, needed(unapplied)));
-            }
-            if let LogEntryPayload::Commands(commands) = &entry.payload {
-                unapplied += commands.len() as u64;
-            }
-        }
-        None
+        let unapplied = self.engine.log().bytes_after(applied);
+        first_beyond(request, self.next_index(), unapplied, budget.writable)
     }
 
     fn next_index(&self) -> u64 {
         self.engine.raft().metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1)
+    }
+}
+
+/// Returns the position of the first entry from index `next` on that must wait, because the
+/// `unapplied` bytes before it need more than `writable`. Also returns how much they need.
+///
+/// Entries must be applied, so their changes need space as well. But those that a new leader has
+/// inherited commit only with its first entry. Waiting for them to be applied would never end if
+/// the quorum needs this member, so they need space only in the log.
+fn first_beyond(
+    request: &AppendRequest,
+    next: u64,
+    mut unapplied: u64,
+    writable: u64,
+) -> Option<(usize, u64)> {
+    for (position, LogEntry { log_id, payload }) in request.entries.iter().enumerate() {
+        if log_id.index < next || *payload == LogEntryPayload::Blank {
+            continue;
+        }
+        let is_inherited = log_id.term < request.vote.term
+            && request.leader_commit.is_some_and(|committed| committed.index < log_id.index);
+        let needed = unapplied + if is_inherited { 0 } else { entries_growth(unapplied) };
+        if needed > writable {
+            return Some((position, needed));
+        }
+        if let LogEntryPayload::Commands(commands) = payload {
+            unapplied += commands.len() as u64;
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{LogId, Vote};
+
+    /// Returns entries 1 to 5 of term 1, each of 100 bytes. A leader of a later term adds its first
+    /// entry and another write.
+    fn append(term: u64, committed: Option<u64>) -> AppendRequest {
+        let entry = |term, index, payload| LogEntry { log_id: LogId { term, index }, payload };
+        let write = || LogEntryPayload::Commands(vec![0; 100].into());
+        let mut entries = Vec::from_iter((1..=5).map(|index| entry(1, index, write())));
+        if term > 1 {
+            entries.extend([entry(term, 6, LogEntryPayload::Blank), entry(term, 7, write())]);
+        }
+        AppendRequest {
+            vote: Vote { term, node_id: 1, committed: true },
+            prev_log_id: None,
+            entries,
+            leader_commit: committed.map(|index| LogId { term: 1, index }),
+        }
+    }
+
+    #[test]
+    fn an_entry_waits_until_the_changes_before_it_fit() {
+        for request in [append(1, Some(0)), append(1, Some(5)), append(2, Some(5)), append(2, None)]
+        {
+            assert_eq!(first_beyond(&request, 1, 0, 500), Some((2, 800)), "{request:?}");
+            assert_eq!(first_beyond(&request, 3, 0, 500), Some((4, 800)), "{request:?}");
+            assert_eq!(first_beyond(&request, 1, 0, 2_000), None, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_leader_can_commit_if_its_entries_fit_into_the_log() {
+        let request = append(2, Some(0));
+        assert_eq!(first_beyond(&request, 1, 0, 500), Some((6, 2_000)), "after its first entry");
+        assert_eq!(first_beyond(&request, 6, 900, 500), Some((6, 3_600)));
+        assert_eq!(first_beyond(&request, 1, 0, 250), Some((3, 300)));
     }
 }
