@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{MembershipView, RaftMembers};
 use crate::failpoint::{Fault, planted};
 use crate::storage::budget::is_ample;
+use crate::types::space::SpaceReports;
 use crate::types::{NodeId, NodeRole};
 
 /// How often a leader checks its own health.
@@ -127,12 +128,11 @@ impl RaftMembers {
         let (space, registry) = (self.engine.state().space(0), self.node_registry());
         // A quota is excluded, because all members reach it together.
         let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
-        let is_tight = space.budget.maintenance_missing > 0;
-        let has_ample = |node: &NodeId| {
-            registry.space.get(node).is_some_and(|it| is_ample(it, space.stored_bytes))
-        };
-        let mut voters = view.successors(self.engine.node().node_id);
-        voters.retain(|node| is_short || is_tight && has_ample(node));
+        let (me, is_tight) = (self.engine.node().node_id, space.budget.maintenance_missing > 0);
+        let has_more =
+            |node| is_better_for_maintenance(&registry.space, node, me, space.stored_bytes);
+        let mut voters = view.successors(me);
+        voters.retain(|node| is_short || is_tight && has_more(*node));
         (voters, space.used_bytes)
     }
 
@@ -168,9 +168,24 @@ impl RaftMembers {
     }
 }
 
+/// Returns whether `node` has space for any maintenance of `used` bytes, and `leader` has not.
+///
+/// Both are judged by their records, which may be slightly outdated. If a leader compared its disk
+/// with another's record, two members with equal disks could pass the leadership back and forth.
+fn is_better_for_maintenance(
+    records: &SpaceReports,
+    node: NodeId,
+    leader: NodeId,
+    used: u64,
+) -> bool {
+    let has_ample = |node| records.get(&node).map(|record| is_ample(record, used));
+    has_ample(node) == Some(true) && has_ample(leader) == Some(false)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::space::SpaceReport;
 
     /// Returns the successors that node 1 of five voters chooses within `seconds`.
     fn successors(seconds: u32, alive: &[NodeId], late: &[NodeId]) -> Vec<NodeId> {
@@ -192,6 +207,20 @@ mod tests {
         assert_eq!(successors(2, &[1, 2, 3, 4], &[2, 3, 4, 5]), [0; 0]);
         assert_eq!(successors(3, &[1, 2, 3], &[2, 3, 4, 5]), [3]);
         assert_eq!(successors(70, &[1, 2, 3, 4], &[2, 3, 4, 5]), [3, 3]);
+    }
+
+    #[test]
+    fn a_leadership_that_moved_for_space_does_not_move_back() {
+        let record = |limit_bytes| SpaceReport {
+            capacity_bytes: 1_000,
+            limit_bytes,
+            ..SpaceReport::default()
+        };
+        let records = SpaceReports::from([(1, record(250)), (2, record(255)), (3, record(1_000))]);
+        let moves = |from, to, used| is_better_for_maintenance(&records, to, from, used);
+        assert!(moves(1, 2, 102) && moves(1, 3, 102) && moves(2, 3, 400));
+        assert!(!moves(1, 2, 100) && !moves(1, 2, 104) && !moves(1, 4, 102));
+        assert!((0..2_000).all(|used| !moves(2, 1, used) && !moves(3, 2, used)));
     }
 
     #[test]
