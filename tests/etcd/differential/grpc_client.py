@@ -17,6 +17,7 @@ METHODS = {
 }
 wire.M |= {"DowngradeReq": ["action:1:e", "version:2:s"], "DowngradeRes": ["header:1:Hdr", "version:2:s"]}
 METHODS["Downgrade"] = ("/etcdserverpb.Maintenance/Downgrade", "DowngradeReq", "DowngradeRes")
+METHODS["HealthWatch"] = ("/grpc.health.v1.Health/Watch", "HealthReq", "HealthRes")
 OPTIONS = [
     ("grpc.max_receive_message_length", -1),
     ("grpc.enable_http_proxy", 0),

@@ -228,7 +228,7 @@ INTENDED = [
     ),
     Intended(
         "each response of a backlog has the store's revision in its header",
-        "only the last one does; the others have that of their last event",
+        "at most the last one does; the others have that of their last event",
         "A client that resumes after etcd's header skips events",
         Case(".*Watch of a backlog of 1100", "is_header_ahead", "True", "False"),
     ),

@@ -34,7 +34,8 @@ REQUESTS = {
     "DeleteRange": KEY,
     "Compact": {"revision": 2, "physical": True},
     **dict.fromkeys(("LeaseKeepAlive", "LeaseTimeToLive", "LeaseRevoke"), LEASE),
-    **{method: {} for method in ("LeaseLeases", "Status", "Alarm", "Defragment", "Hash", "HashKV", "Snapshot", "Check")},
+    **{method: {} for method in ("LeaseLeases", "Status", "Alarm", "Defragment", "Hash", "HashKV", "Snapshot")},
+    **{method: {} for method in ("Check", "HealthWatch")},
     "Downgrade": {"version": "3.4.0"},
     "MoveLeader": {"targetID": 404},
     "MemberList": {},
@@ -60,6 +61,7 @@ REQUESTS = {
 }
 assert REQUESTS.keys() == METHODS.keys()
 ENDLESS = (*BIDIRECTIONAL, "Observe")
+BACKLOG_ATTEMPTS = 10
 
 
 def is_error(message):
@@ -114,7 +116,7 @@ class Recorder:
         return self.note(call, case, messages=messages)
 
     def call(self, method, case="", request=None, **metadata):
-        is_endless = method in ENDLESS and (self.transport, method) != ("json", "LeaseKeepAlive")
+        is_endless = method in (*ENDLESS, "HealthWatch") and (self.transport, method) != ("json", "LeaseKeepAlive")
         return self.read(self.open(method, request, **metadata), case, 1 if is_endless else None)
 
     def read_events(self, watch, case, count):
@@ -131,6 +133,18 @@ class Recorder:
             is_header_ahead=any(it["revision"] >= later["events"][0] for it, later in pairs if "fragment" not in it),
             last_revision=messages[-1]["revision"],
         )
+        return messages[-1]["revision"]
+
+    def read_backlog(self, start, count):
+        """A slow read of the history ends with the revision of its last event. Only the last attempt is recorded."""
+        recorded = len(self.client.transcript)
+        for _ in range(BACKLOG_ATTEMPTS):
+            del self.client.transcript[recorded:]
+            watch = self.call("Watch", "from the past", {"create": KEYS | {"start_revision": start}})
+            last = self.read_events(watch, f"of a backlog of {count}", count)
+            watch.close()
+            if last != start + count - 1:
+                return
 
     def open_streams(self, case, **metadata):
         """Returns each kind of stream that stays open, after its first message."""
@@ -242,9 +256,7 @@ def backlogs(client):
         # The backlog ends before the store's revision, and the server has passed all of it to its watches.
         other.drain(marker=b"other")
         for recorder in recorders:
-            watch = recorder.call("Watch", "from the past", {"create": KEYS | {"start_revision": start}})
-            recorder.read_events(watch, f"of a backlog of {count}", count)
-            watch.close()
+            recorder.read_backlog(start, count)
 
 
 def fragments(client, case):
