@@ -6,6 +6,8 @@ import random
 import shutil
 import signal
 import time
+import traceback
+from collections import Counter
 from functools import partial
 from pathlib import Path
 
@@ -80,9 +82,9 @@ class Recorder:
         expect(not lost, f"{member.name} lacks {sorted(lost)}")
         wait_for("the watch", lambda: max(self.events[member].copy(), default=0) >= max(known)[0])
 
-    def verify_all(self, member):
+    def verify_all(self, member, **options):
         """The aged pairs are unchanged, and the new keys determine the slots."""
-        pairs, slots = wait_for("a read", lambda: client_of(member).call("Range", **ALL))["kvs"], {}
+        pairs, slots = wait_for("a read", lambda: client_of(member).call("Range", **ALL, **options))["kvs"], {}
         expect([it for it in pairs if it["mod_revision"] <= self.start] == self.aged, f"the aged pairs of {member.name} differ")
         for _, key in sorted((it["mod_revision"], it["key"]) for it in pairs if it["key"].startswith(NEW["key"])):
             updated, deleted = slots_of(key)
@@ -95,9 +97,11 @@ class Recorder:
 class Operator:
     """Each action returns whether it was possible."""
 
-    def __init__(self, cluster, seed):
+    def __init__(self, cluster, seed, learner):
         self.cluster, self.random, self.recorder = cluster, random.Random(seed), Recorder(cluster.members)
         self.actions, self.has_new_token, self.users = [], False, set()
+        # `leases` says of each lease whether it must exist.
+        self.learner, self.leases = learner, {}
         self.etcds = {it: it.program for it in cluster.members}
         self.begin_on_etcd()
 
@@ -161,6 +165,18 @@ class Operator:
             self.stop(member)
         return True
 
+    def replace_learner(self, _):
+        return self.learner and not self.has_replaced_learner() and self.cluster.replace(self.learner, stop=signal.SIGKILL)
+
+    def has_replaced_learner(self):
+        return self.learner and self.learner.program == self.cluster.ours
+
+    def drop_learner(self):
+        """A restored or forced cluster has only voters."""
+        if self.learner:
+            self.learner.server.stop()
+        self.learner = None
+
     def wipe(self, member):
         if self.wiped or not self.serving(without=member):
             return False
@@ -182,6 +198,7 @@ class Operator:
         if self.is_majority(others):
             self.cluster.replace(member, force_new_cluster="true").expect_exit(1, "without --force-new-cluster")
             return True
+        self.drop_learner()
         self.recorder.forget()
         self.cluster.replace(member, force_new_cluster="true").wait_logged()
         member.wait_logged("writes that this member lacks are lost")
@@ -189,20 +206,22 @@ class Operator:
             other.server.process.wait(TIMEOUT_S)
         self.recorder.forget()
         self.users.clear()
+        self.leases.clear()
         self.cluster.members, self.programs, self.wiped = [member], {member: "chainfire"}, set()
         return True
 
     def go_back(self, member):
         if not self.has_changed_over or member not in self.serving():
             return False
+        self.drop_learner()
+        self.cluster.tool(member, "snapshot", "save", "earlier.db", "--format=etcd", "--no-auth", "--force")
+        self.recorder.verify(member)
         way_back, left = WayBack(self.cluster, member), list(self.cluster.members)
         self.random.shuffle(left)
-        if Path("earlier.db").exists():
-            saved = Path("for etcd.db").rename("saved.db")
-            Path("earlier.db").rename("for etcd.db")
-            refused(way_back.restore, left[-1], saying="is not the file")
-            saved.rename("for etcd.db")
-        shutil.copy("for etcd.db", "earlier.db")
+        saved = Path("for etcd.db").rename("saved.db")
+        Path("earlier.db").rename("for etcd.db")
+        refused(way_back.restore, left[-1], saying="is not the file")
+        saved.rename("for etcd.db")
         while left:
             left[-1].data.mkdir(exist_ok=True)
             way_back.restore(left.pop())
@@ -226,19 +245,34 @@ class Operator:
         return member in self.running("etcd") and member in self.serving() and self.cluster.plan(member)
 
     def administer(self, member):
-        """Compacts, adds a user, and raises an alarm for a moment."""
+        """Compacts, adds a user, replaces a lease, and raises an alarm for a moment."""
         if member not in self.serving():
             return False
-        client, user = client_of(member), f"user{len(self.actions)}"
+        client, user, lease = client_of(member), f"user{len(self.actions)}", LEASE + len(self.actions)
         client.attempt("Compact", revision=max(self.recorder.writes.results(), default=[1])[0] - 1)
         if client.attempt("UserAdd", name=user, options={"no_password": True}):
             self.users.add(user)
+        if self.leases and client.attempt("LeaseRevoke", ID=(last := self.leases.popitem()[0])):
+            self.leases[last] = False
+        if client.attempt("LeaseGrant", ID=lease, TTL=100_000):
+            self.leases[lease] = True
         for action in (1, 2):
             wait_for("the alarm", partial(client.call, "Alarm", action=action, memberID=7, alarm=1))
         return True
 
     def has_whole_etcd(self):
-        return len(self.running("etcd")) == len(self.cluster.members) >= 3
+        return len(self.running("etcd")) == len(self.cluster.members) >= 3 and not self.has_replaced_learner()
+
+    def raise_alarm(self, member):
+        """Tries to replace a member while etcd has a CORRUPT alarm."""
+        if not self.has_whole_etcd():
+            return False
+        alarm = partial(self.recorder.clients[member].call, "Alarm", memberID=7, alarm=2)
+        wait_for("the alarm", partial(alarm, action=1))
+        self.stop(member)
+        self.cluster.replace(member).expect_exit(1, "CORRUPT alarm")
+        self.roll_back(member)
+        return wait_for("the end of the alarm", partial(alarm, action=2))
 
     def damage(self, member):
         """Tries to replace a member in whose database one byte differs."""
@@ -257,6 +291,7 @@ class Operator:
         if not self.has_whole_etcd() or self.has_new_token:
             return False
         others = [it for it in self.cluster.members if it is not member]
+        self.drop_learner()
         member.ctl("snapshot", "save", "backup.db")
         self.replace(member)
         for other in others:
@@ -285,12 +320,16 @@ class Operator:
                 self.programs[it] = None
         for it in self.serving():
             self.recorder.verify(it)
+        if self.has_replaced_learner() and self.has_changed_over and self.serving():
+            self.learner.wait_logged("ready node=")
+            self.recorder.verify_all(self.learner, serializable=True)
         for it in self.running("chainfire"):
             it.server.wait_ready(lambda it=it: is_ready(it) == (it in self.serving()))
 
     def play(self):
         weights = {self.replace: 10, self.stop: 1, self.roll_back: 2, self.wipe: 3, self.force: 1, self.go_back: 2}
-        weights |= {self.interrupt: 10, self.check: 3, self.administer: 1, self.damage: 5, self.restore: 5}
+        weights |= {self.interrupt: 10, self.check: 3, self.administer: 3, self.damage: 5, self.restore: 5}
+        weights |= {self.raise_alarm: 3, self.replace_learner: 5}
         with self.recorder.running():
             while len(self.actions) < STEPS:
                 (action,) = self.random.choices(list(weights), list(weights.values()))
@@ -305,28 +344,49 @@ class Operator:
         for member in self.cluster.members:
             self.recorder.verify_all(member)
             expect(self.users <= set(client_of(member).call("UserList").get("names", [])), f"{member.name} lacks a user")
+            leases = {it["ID"] for it in client_of(member).call("LeaseLeases")["leases"]}
+            expect_equal({it: it in leases for it in self.leases}, self.leases, f"the leases of {member.name}")
+
+
+def prepare(cluster, seed, hosts):
+    """The seed decides the number of voters. The last host may become a learner, which does not always start."""
+    cluster.members, learner = hosts[: 1 + (seed - 1) % 5], hosts[-1]
+    for member, program in zip(hosts, itertools.cycle(etcd_programs())):
+        member.program, member.data = program, Path(f"{member.name}-{seed}.etcd")
+        member.flags |= METRICS | {"data_dir": member.data, "snapshot_count": 50}
+    cluster.start()
+    Past(client_of(hosts[0]), seed, keys=300, value_bytes=200).write()
+    if seed % 3 == 0:
+        wait_for("a learner", partial(hosts[0].ctl, "member", "add", learner.name, "--learner", f"--peer-urls={learner.peer_url}"))
+    if seed % 3 != 0 or seed % 9 == 0:
+        return Operator(cluster, seed, None)
+    learner.flags |= {"initial_cluster": f"{cluster.initial()},{learner.name}={learner.peer_url}", "initial_cluster_state": "existing"}
+    learner.start().wait_logged()
+    return Operator(cluster, seed, learner)
 
 
 def operators(cluster):
-    """The seed decides the number of members too, and whether there are TLS and a learner that never starts."""
-    plain, with_tls, writes = cluster.add("abcde"), cluster.add_with_tls("fghij")[5:], 0
+    """Even seeds use TLS. A seed that fails leaves its logs in a directory, and the later seeds still run."""
+    plain, with_tls = cluster.add("abcdel"), cluster.add_with_tls("fghijm")[6:]
+    writes, steps, failed = 0, Counter(), []
     for seed in seeds():
-        hosts = plain if seed % 2 else with_tls
-        cluster.members = hosts[: 1 + (seed - 1) % 5]
-        for member, program in zip(cluster.members, itertools.cycle(etcd_programs())):
-            member.program, member.data = program, Path(f"{member.name}-{seed}.etcd")
-            member.flags |= METRICS | {"data_dir": member.data, "snapshot_count": 50}
-        cluster.start()
-        Past(client_of(hosts[0]), seed, keys=300, value_bytes=200).write()
-        if seed % 3 == 0:
-            wait_for("a learner", partial(hosts[0].ctl, "member", "add", "learner", "--learner", "--peer-urls=http://127.0.0.1:9000"))
-        operator = Operator(cluster, seed)
+        hosts, operator = plain if seed % 2 else with_tls, None
         try:
+            operator = prepare(cluster, seed, hosts)
             operator.play()
-        finally:
-            print(f"       seed {seed}: {', '.join(operator.actions)}")
-        writes += len(operator.recorder.writes.acknowledged)
-        cluster.kill()
+            writes += len(operator.recorder.writes.acknowledged)
+        except Exception:  # noqa: BLE001 (reported at the end)
+            failed.append(seed)
+            print(f"FAILED seed {seed}\n{traceback.format_exc()}")
+            Path(f"seed-{seed}").mkdir()
+            for log in Path().glob("*.log"):
+                shutil.copy(log, f"seed-{seed}")
+        actions = operator.actions if operator else []
+        print(f"       seed {seed}: {', '.join(actions)}")
+        steps.update(it.split()[0] for it in actions)
         for member in hosts:
+            member.server.stop()
+            member.server.log.unlink(missing_ok=True)
             shutil.rmtree(member.data, ignore_errors=True)
-    return f"{writes} acknowledged writes"
+    expect(not failed, f"the seeds {failed} failed")
+    return f"{writes} acknowledged writes; {', '.join(f'{count} {step}' for step, count in steps.most_common())}"
