@@ -22,6 +22,7 @@ from tests.takeover.handover import (
     wait_serving,
 )
 from tests.takeover.members import WAITING, client_of, etcd_programs
+from tests.takeover.recovery import frozen
 
 DIFFERS, DISPUTED = "differs from that of", "but its log leads to"
 APPLIED_INDEX = re.compile(rb"consistent_index\0.{7}", re.DOTALL)
@@ -253,6 +254,18 @@ def corrupt_alarm(cluster):
     cluster.check()
     cluster.replace_all()
     cluster.check()
+
+
+def alarm_meanwhile(cluster):
+    """Only the second member has the alarm. The first must not fence while a silent voter delays the refusal."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.replace(a).wait_logged()
+    cluster.check(b)
+    client_of(b).call("Alarm", action=1, memberID=7, alarm=2)
+    with frozen(c):
+        cluster.replace(b, stop=signal.SIGKILL).expect_exit(1, "CORRUPT alarm")
+    expect(is_unfenced(cluster), "a member has fenced")
 
 
 def restored_meanwhile(cluster):

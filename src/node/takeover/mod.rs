@@ -291,7 +291,10 @@ impl Member<'_> {
                 return Err(failed(self.config, error));
             }
             let is_sound = self.apply_review(participant, &review, &situation)?;
-            self.publish(participant, &situation);
+            // Others would fence etcd's files for a majority that this member is about to leave.
+            let has_voted = situation.own.elector.step != ElectionStep::Waiting;
+            let counts = situation.counts() && (is_sound || has_voted);
+            self.publish(participant, &situation, counts);
             let step = match situation.own.elector.step {
                 ElectionStep::Waiting if !(is_sound && review.may_vote) => ElectionStep::Waiting,
                 _ => situation.next_step(),
@@ -305,7 +308,7 @@ impl Member<'_> {
             if self.may_proxy(&situation) && !replace(&mut is_proxy, true) {
                 self.start_proxy();
             }
-            if situation.counts() && self.report_step(step) && !replace(&mut was_ready, true) {
+            if counts && self.report_step(step) && !replace(&mut was_ready, true) {
                 // Tools that replace the members one by one wait for one of these two signals.
                 tracing::info!("ready to serve client requests");
                 super::etcd_phrases::log_membership();
@@ -346,8 +349,8 @@ impl Member<'_> {
     }
 
     /// Updates this member's report, and the logs that are worth converting.
-    fn publish(&self, participant: &Participant, situation: &Situation) {
-        let report = match situation.counts() {
+    fn publish(&self, participant: &Participant, situation: &Situation, counts: bool) {
+        let report = match counts {
             true => Report::Electing(situation.own.cluster, situation.own.elector.clone()),
             false => Report::Converting,
         };
