@@ -55,7 +55,7 @@ pub(in crate::storage::archive) fn response(error: &object_store::Error) -> Resp
     match code_and_status(error) {
         _ if cause::<HttpError>(error).is_some() => Response::NotReached,
         Some(("InvalidObjectState", _)) => Response::Cold,
-        Some(("NoSuchKey" | "NoSuchBucket", _)) => Response::Final,
+        Some(("NoSuchKey", _)) => Response::Final,
         Some((_, Some(404))) => Response::NotReached,
         Some((_, Some(408 | 429 | 500 | 502..))) => Response::TryAgain,
         _ => Response::Final,
@@ -75,7 +75,7 @@ pub(super) fn cause<E: Error + 'static>(error: &object_store::Error) -> Option<&
 
 #[cfg(test)]
 mod tests {
-    use object_store::aws::AmazonS3Builder;
+    use object_store::aws::{AmazonS3, AmazonS3Builder};
     use object_store::client::{
         HttpClient, HttpConnector, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     };
@@ -105,6 +105,26 @@ mod tests {
         }
     }
 
+    fn store_answering(response: Option<(u16, &'static str)>) -> AmazonS3 {
+        AmazonS3Builder::new()
+            .with_endpoint("https://s3.test")
+            .with_bucket_name("redirect")
+            .with_access_key_id("id")
+            .with_secret_access_key("secret")
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(Server(response))
+            .build()
+            .unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_no_such_key_proves_that_an_object_is_missing() {
+        for (code, is_final) in [("NoSuchKey", true), ("NoSuchBucket", false), ("", false)] {
+            let error = store_answering(Some((404, code))).get(&"a".into()).await.unwrap_err();
+            assert_eq!(response(&error) == Response::Final, is_final, "{code}");
+        }
+    }
+
     #[tokio::test]
     async fn advice_follows_the_response_and_not_the_name_of_the_bucket() {
         for (response, expected) in [
@@ -118,15 +138,7 @@ mod tests {
             (Some((301, "PermanentRedirect")), "AWS_REGION"),
             (Some((500, "InternalError")), "no advice"),
         ] {
-            let store = AmazonS3Builder::new()
-                .with_endpoint("https://s3.test")
-                .with_bucket_name("redirect")
-                .with_access_key_id("id")
-                .with_secret_access_key("secret")
-                .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-                .with_http_connector(Server(response))
-                .build()
-                .unwrap();
+            let store = store_answering(response);
             for error in [
                 store.get(&"a".into()).await.unwrap_err(),
                 store.put(&"a".into(), "b".into()).await.unwrap_err(),
