@@ -19,6 +19,10 @@ use crate::types::snapshot_stream::StreamPiece;
 const CHECK_INTERVAL_S: u64 = 60;
 const LISTED_PER_SECOND: u64 = 200;
 
+/// A directory is always read whole, and a check goes through all known objects. This average rate
+/// bounds the cost of both, however long the retention is.
+const SCANNED_PER_SECOND: u64 = 1_000;
+
 /// The whole log is listed as often as this average rate allows, and at most hourly.
 const RELISTED_PER_SECOND: u64 = 10;
 const FULL_LISTING_INTERVAL_MIN_S: u64 = 3_600;
@@ -56,9 +60,15 @@ pub(super) fn full_listing_interval(objects: usize) -> Duration {
     Duration::from_secs(FULL_LISTING_INTERVAL_MIN_S.max(objects as u64 / RELISTED_PER_SECOND))
 }
 
+/// Lengthens the interval of a routine listing in an archive of so many objects.
+pub(super) fn paced(interval: Duration, objects: usize) -> Duration {
+    interval.max(Duration::from_secs(objects as u64 / SCANNED_PER_SECOND))
+}
+
 impl Checks {
     pub(super) fn interval(&self) -> Duration {
-        Duration::from_secs(CHECK_INTERVAL_S + self.inventory.current_size().0 / LISTED_PER_SECOND)
+        let seconds = CHECK_INTERVAL_S + self.inventory.current_size().0 / LISTED_PER_SECOND;
+        paced(Duration::from_secs(seconds), self.inventory.count())
     }
 
     /// Announces that the objects before `base` may disappear.
@@ -202,4 +212,26 @@ impl Archiver {
 
 fn covers(chains: &[Chain], first: u64, last: u64) -> bool {
     chains.iter().any(|it| it.range.from.index <= first && last <= it.last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::archive::Listed;
+
+    #[test]
+    fn an_idle_archive_is_checked_at_a_cost_that_does_not_grow_with_its_objects() {
+        let intervals_s = |objects: u64| {
+            let at = |index| Point { index, revision: index, time_ms: index };
+            let logs = (1..objects).map(|it| LogName { first: it, last: it, point: at(it) });
+            let names = logs.map(Name::Log).chain([Name::Snapshot(at(objects))]);
+            let listing = names.map(|name| Listed { name, bytes: 1, version: 0, modified_s: 0 });
+            let mut checks = Checks::default();
+            checks.inventory.update(listing.collect(), 0, Instant::now());
+            [checks.interval(), full_listing_interval(checks.inventory.count())]
+                .map(|it| it.as_secs())
+        };
+        assert_eq!(intervals_s(100), [60, 3_600]);
+        assert_eq!(intervals_s(70_000), [70, 7_000]);
+    }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::check::paced;
 use super::history::Compared;
 use super::{Archiver, Backoff, Failure, TICK};
 use crate::storage::archive::times::{has_commands, time_of};
@@ -88,7 +89,7 @@ impl Archiver {
             {
                 self.fill_gaps(archive, &end).await?;
                 self.continue_from(&end);
-                *due = Instant::now() + IDLE_FOLLOW_INTERVAL;
+                *due = Instant::now() + paced(IDLE_FOLLOW_INTERVAL, self.log_objects());
             }
         }
         let _elapsed =
@@ -160,7 +161,9 @@ impl Archiver {
         let (mut batch, began, mut confirmed) = (Batch::default(), Instant::now(), Instant::now());
         // No other member adds a snapshot while the claim lasts, so sealing does not resume.
         let mut seal = true;
-        while self.is_writer() && began.elapsed() < HISTORY_CHECK_INTERVAL {
+        while self.is_writer()
+            && began.elapsed() < paced(HISTORY_CHECK_INTERVAL, self.log_objects())
+        {
             self.fill(&mut batch, tail, self.marked_index()).await?;
             let has_waited = uploads.last.is_none_or(|at| at.elapsed() >= self.upload_interval());
             let snapshot = self.record().progress.lock().snapshot_index;
@@ -229,6 +232,10 @@ impl Archiver {
                 }
             }
         }
+    }
+
+    fn log_objects(&self) -> usize {
+        self.record().progress.lock().log_objects
     }
 
     fn marked_index(&self) -> u64 {

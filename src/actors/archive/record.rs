@@ -40,6 +40,8 @@ pub(super) struct Progress {
     /// The newest run of consecutive entries in the archive, which may span several objects. It
     /// begins after the last gap, or after the last listing of the archive.
     pub(super) tail: Option<LogName>,
+    /// The number of log objects, as of the last listing.
+    pub(super) log_objects: usize,
     /// The size of the log after the newest snapshot.
     pub(super) log_bytes: u64,
     /// The index of the snapshot that is being uploaded. The log up to there is due at once.
@@ -143,7 +145,7 @@ impl Progress {
         if let (Some(before), Some(tail)) = (before, &mut self.tail) {
             tail.first = tail.first.max(before.last + 1);
         }
-        self.chains = catalog.chains();
+        (self.chains, self.log_objects) = (catalog.chains(), catalog.logs.len());
         // The past before a fork outlives the retention, so the gap after it is no loss.
         let kept = self.chains.partition_point(|chain| Some(chain.last) <= shared);
         self.chains.drain(..kept.min(self.chains.len().saturating_sub(1)));
