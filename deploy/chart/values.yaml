@@ -184,7 +184,7 @@ extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
 extraVolumes: []
-# A mount at /tmp replaces the emptyDir in which a rehearsal of the archive runs.
+# A mount at /tmp replaces the emptyDir for the temporary files of a restore or a rehearsal.
 extraVolumeMounts: []
 # For the members only.
 initContainers: []

@@ -211,7 +211,7 @@ class Templates(unittest.TestCase):
             self.assertRegex(container["image"], "^mirror.test/team/chainfire:")
             self.assertEqual(spec["imagePullSecrets"], [{"name": "mirror"}])
             self.assertEqual(spec["affinity"]["nodeAffinity"], values["affinity"]["nodeAffinity"])
-            self.assertEqual(container["env"][1:], values["extraEnvVars"])
+            self.assertEqual(container["env"][2 if kind == "Job" else 1 :], values["extraEnvVars"])
             self.assertEqual(container["volumeMounts"][-1:], values["extraVolumeMounts"])
             self.assertEqual(spec["volumes"][-1:], values["extraVolumes"])
         self.assertIn("podAntiAffinity", spec["affinity"])
@@ -229,6 +229,27 @@ class Templates(unittest.TestCase):
         self.assertNotIn("securityContext", spec)
         self.assertIs(spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"], False)
         self.assertEqual([it for it in spec["containers"][0]["volumeMounts"] if "tmp" in it["mountPath"]], [mount])
+
+    def test_a_restore_has_its_temporary_files_outside_the_data_volume(self):
+        own = {"extraEnvVars": [{"name": "TMPDIR", "value": "/tmp/own"}], "extraVolumeMounts": [{"name": "large", "mountPath": "/tmp"}]}
+        for values, directory, volume in ({}, "/tmp", "chainfire-tmp"), (own, "/tmp/own", "large"):
+            spec = pod(render(**values, restore={"generation": 1, "file": "x"}), "Job")["spec"]
+            (container,) = spec["containers"]
+            self.assertEqual([it["value"] for it in container["env"] if it["name"] == "TMPDIR"], [directory])
+            self.assertEqual([it["name"] for it in container["volumeMounts"] if it["mountPath"] == "/tmp"], [volume])
+            self.assertEqual({"name": "chainfire-tmp", "emptyDir": {}} in spec["volumes"], not values)
+
+    def test_the_manuals_init_container_frees_only_the_first_directory(self):
+        page = (ROOT / "docs/operations/kubernetes.md").read_text()
+        (values,) = (yaml.safe_load(it) for it in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL) if "initContainers" in it)
+        spec = pod(render(**values, replicas=1, restore={"generation": 1}))["spec"]
+        (free,), (member,) = spec["initContainers"], spec["containers"]
+        self.assertIn(f"--data-dir={free['command'][-1]}", pod(render())["spec"]["containers"][0]["args"])
+        self.assertNotIn(f"--data-dir={free['command'][-1]}", member["args"])
+        self.assertEqual(free["volumeMounts"], member["volumeMounts"][:1])
+        # A namespace with the restricted Pod Security Standard requires these.
+        for field in ("allowPrivilegeEscalation", "capabilities"):
+            self.assertEqual(free["securityContext"][field], member["securityContext"][field])
 
     def test_a_copy_of_the_chart_loads(self):
         with tempfile.TemporaryDirectory() as directory:

@@ -1,9 +1,9 @@
 {{/* What a pod needs to reach the bucket. */}}
 
-{{/* The container's env and envFrom. Takes the root and .Values.archive. */}}
+{{/* The container's env and envFrom. Takes the root, .Values.archive, and any further variables. */}}
 {{- define "chainfire.environment" -}}
 {{- $values := (first .).Values }}
-{{- $archive := last . -}}
+{{- $archive := index . 1 -}}
 env:
   - name: POD
     valueFrom:
@@ -16,6 +16,9 @@ env:
   {{- end }}
   {{- if $archive.caSecret }}
   - {name: AWS_CA_BUNDLE, value: /archive-ca/ca.crt}
+  {{- end }}
+  {{- range slice . 2 }}
+  - {{ toJson . }}
   {{- end }}
   {{- include "chainfire.items" $values.extraEnvVars | nindent 2 }}
 {{- if or $archive.credentialsSecret $values.extraEnvVarsCM $values.extraEnvVarsSecret }}

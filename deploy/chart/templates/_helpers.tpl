@@ -140,6 +140,15 @@ resources: {{- toYaml . | nindent 2 }}
 {{ include "chainfire.securityContext" (mergeOverwrite $context (.Values.containerSecurityContext | default dict)) }}
 {{- end }}
 
+{{/* Is empty if extraVolumeMounts has a mount at /tmp. */}}
+{{- define "chainfire.needsTmp" -}}
+{{- $needsTmp := true }}
+{{- range .Values.extraVolumeMounts }}
+{{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/tmp") }}
+{{- end }}
+{{- if $needsTmp }}true{{ end }}
+{{- end }}
+
 {{- define "chainfire.keysVolume" -}}
 {{- $secret := .Values.clusterKeySecret | default (print (include "chainfire.name" .) "-keys") -}}
 - name: keys

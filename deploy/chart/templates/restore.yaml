@@ -8,6 +8,11 @@ empty, and join it.
 {{- $archive := and $restore.archive .Values.archive | default dict }}
 {{- $claim := include "chainfire.sourceClaim" . }}
 {{- $member := printf "%s-%d" $name (int $restore.member) }}
+{{- /* The old data may leave the volume no space for the restore's temporary files. */}}
+{{- $hasTmp := false }}
+{{- range .Values.extraEnvVars }}{{ $hasTmp = or $hasTmp (eq .name "TMPDIR") }}{{ end }}
+{{- $environment := $hasTmp | ternary (list . $archive) (list . $archive (dict "name" "TMPDIR" "value" "/tmp")) }}
+{{- $needsTmp := include "chainfire.needsTmp" . }}
 {{- $labels := mergeOverwrite (dict "app" (print $name "-restore") "app.kubernetes.io/component" "restore") (.Values.podLabels | default dict) -}}
 metadata:
   {{- include "chainfire.metadata" (list . (dict "labels" $labels "annotations" .Values.podAnnotations)) | nindent 2 }}
@@ -50,7 +55,7 @@ spec:
         {{- end }}
         {{- end }}
         - --cluster-key=/keys/cluster-key.toml
-      {{- include "chainfire.environment" (list . $archive) | nindent 6 }}
+      {{- include "chainfire.environment" $environment | nindent 6 }}
       volumeMounts:
         - {name: data, mountPath: /data}
         {{- if $claim }}
@@ -59,6 +64,9 @@ spec:
         - {name: keys, mountPath: /keys, readOnly: true}
         {{- if $archive.caSecret }}
         - {name: archive-ca, mountPath: /archive-ca, readOnly: true}
+        {{- end }}
+        {{- if $needsTmp }}
+        - {name: chainfire-tmp, mountPath: /tmp}
         {{- end }}
         {{- range $mount := .Values.extraVolumeMounts }}
         {{- /* The Job does not have all of the members' own volumes. */}}
@@ -75,6 +83,9 @@ spec:
     {{- end }}
     {{- if $archive.caSecret }}
     {{- include "chainfire.archiveCaVolume" $archive | nindent 4 }}
+    {{- end }}
+    {{- if $needsTmp }}
+    - {name: chainfire-tmp, emptyDir: {}}
     {{- end }}
     {{- include "chainfire.keysVolume" . | nindent 4 }}
     {{- include "chainfire.items" .Values.extraVolumes | nindent 4 }}

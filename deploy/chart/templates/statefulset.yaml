@@ -95,10 +95,7 @@ spec:
             {{- include "chainfire.fields" (omit $options "enabled") | nindent 12 }}
           {{- end }}
           {{- end }}
-          {{- $needsTmp := true }}
-          {{- range .Values.extraVolumeMounts }}
-          {{- $needsTmp = and $needsTmp (ne (clean .mountPath) "/tmp") }}
-          {{- end }}
+          {{- $needsTmp := include "chainfire.needsTmp" . }}
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- if .Values.backup.enabled }}

@@ -1,6 +1,8 @@
 //! `snapshot restore` and `snapshot detach`.
 
 use std::collections::BTreeSet;
+use std::env;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -19,6 +21,7 @@ use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
 use crate::storage::SnapshotFile;
 use crate::storage::directory::check_empty;
+use crate::storage::environment::disk_space;
 
 /// The arguments of `snapshot detach`.
 #[derive(Clone, Debug, Args)]
@@ -142,10 +145,18 @@ impl RestoreArguments {
         !self.initial_advertise_peer_urls.is_empty() || self.initial_cluster_token.is_some()
     }
 
-    /// Returns where temporary files go: on the disk of the data directory, which must have space
-    /// for the data anyway.
-    fn scratch(&self) -> &Path {
-        self.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."))
+    /// Returns where temporary files go: on the disk of the data directory, unless `TMPDIR` names
+    /// another with more space. They can be twice as large as the data, and are not encrypted, so
+    /// the system's default is never used.
+    fn scratch(&self) -> PathBuf {
+        let own = self.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+        let disk =
+            |path: &Path| Some((path.metadata().ok()?.dev(), disk_space(path).ok()?.free_bytes));
+        let has_more = |other: &PathBuf| {
+            disk(own).zip(disk(other)).is_some_and(|(own, it)| it.0 != own.0 && it.1 > own.1)
+        };
+        let named = env::var_os("TMPDIR").map(PathBuf::from);
+        named.filter(has_more).unwrap_or_else(|| own.to_owned())
     }
 
     fn check_directory(&self) -> Result<(), CommandError> {
@@ -167,7 +178,7 @@ impl RestoreArguments {
             #[cfg(feature = "archive")]
             Some(url) => {
                 let (members, key) = (self.members()?, self.key.load()?);
-                let (name, members, scratch) = (&self.name, members.as_ref(), self.scratch());
+                let (name, members, scratch) = (&self.name, members.as_ref(), &self.scratch());
                 let member = super::revisions::NewMember { file, name, members, scratch };
                 Box::pin(member.needed_bump(&url, key.as_ref(), terminal)).await?
             }
@@ -209,7 +220,7 @@ pub(super) async fn restore(
     }
     let (key, key_path) = (arguments.key.load()?, arguments.key.cluster_key.as_deref());
     let key = key.as_ref();
-    let file = &input::open_unverified(file, point, key, arguments.scratch(), terminal).await?;
+    let file = &input::open_unverified(file, point, key, &arguments.scratch(), terminal).await?;
     let bump = arguments.revision_bump(file, terminal).await?;
     let (restored, unfinished) = input::verify_during(file, key, terminal, || {
         arguments.check_directory()?;
