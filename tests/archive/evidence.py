@@ -78,7 +78,7 @@ def expect_own_directory(cluster, member):
     cluster.url = parent
 
 
-def expect_copy_separated(cluster, writes):
+def expect_copy_separated(cluster, writes, *, until_expiry=False):
     """The original makes `writes` writes while its copy starts."""
     original = cluster.members[0]
     twin = copy_of(cluster, original)
@@ -90,6 +90,9 @@ def expect_copy_separated(cluster, writes):
             expect_own_directory(cluster, member)
         expect(any(cluster.metric(it, "archive_forks_total") for it in (*cluster.members, twin)), "no alert")
         expect(any("this cluster never made" in cluster.doctor(it).stdout for it in (original, twin)), "doctor is silent")
+        if until_expiry:
+            put(twin, b"copy")
+            wait_for("the copy's expiry", lambda: "deleted the expired part" in twin.server.log.read_text(), 300, interval_s=2)
     finally:
         twin.server.stop()
 
@@ -294,6 +297,33 @@ def shared_past(cluster):
         wait_for("the past to expire", lambda: put(twin, b"copy") and cluster.archives()[0]["ranges"][0]["from"]["revision"] > 2, interval_s=2)
     finally:
         twin.server.stop()
+
+
+def previous_release(cluster):
+    """The release at PREVIOUS_BIN and this one continue and restore each other's archive, also after a fork."""
+    ours, previous = cluster.program, Path("previous/etcd").absolute()
+    previous.parent.mkdir()
+    previous.symlink_to(os.environ["PREVIOUS_BIN"])
+    cluster.program = previous
+    cluster.begin("a")
+    (member,), revisions = cluster.members, []
+    for turn, program in enumerate((ours, previous, ours, previous)):
+        revisions.append(put(member, b"k/%d" % turn))
+        cluster.replace(member, program=program).wait_logged()
+        wait_ok(cluster, member)
+        if turn == 2:
+            old, cluster.program = directory_of(member), ours
+            expect_copy_separated(cluster, writes=0)
+            expect(directory_of(member) != old, "the original has not moved")
+    revisions.append(put(member, b"k/last"))
+    wait_ok(cluster, member)
+    expect_equal(cluster.metric(member, "archive_gaps_total") + cluster.metric(member, "archive_forks_total"), 0, "alerts")
+    cluster.url = directory_of(member)
+    for revision in revisions:
+        expect(f"reached revision {revision} " in cluster.restore(KEY, f"--to-revision={revision}"), f"revision {revision}")
+    cluster.chainfire, cluster.spare.program = previous.resolve(), previous
+    cluster.command("snapshot", "rehearse", cluster.url, KEY)
+    expect_own_directory(cluster, member)
 
 
 def quiet_lease(cluster):

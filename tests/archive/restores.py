@@ -17,6 +17,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from tests.aged.past import prefix
 from tests.archive import s3
 from tests.archive.archived import KEY, pairs_of, revision_of
 from tests.archive.gateway import Gateway
@@ -146,14 +147,17 @@ def two_addresses(cluster):
         run(*own_hosts, cluster.chainfire, "snapshot", "status", cluster.url, KEY, variables=variables)
 
 
-def beside_old_data(cluster):
-    """As the chart does, restore a nearly full store beside its old directory, and let the others join."""
-    disks = [Path(f"disk-{name}") for name in "abc"]
+def restore_beside_old_data(cluster, names, value_bytes):
+    """As the chart does, restore a nearly full store beside its old directory, and let any others join.
+
+    The mistake is a delete of everything, which also makes the old directory grow.
+    """
+    disks = [Path(f"disk-{name}") for name in names]
     Path("archive").mkdir()
     cluster.url = Path("archive").absolute().as_uri()
     Path("node.toml").write_text(f'[backup]\narchive = "{cluster.url}"')
     with contextlib.ExitStack() as mounts:
-        for member, disk in zip(cluster.add("abc"), disks, strict=True):
+        for member, disk in zip(cluster.add(names), disks, strict=True):
             disk.mkdir()
             run("mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", disk)
             mounts.callback(run, "umount", "--lazy", disk)
@@ -163,22 +167,56 @@ def beside_old_data(cluster):
         first, *others = cluster.members
         shutil.copy(first.data / "cluster-key.toml", ".")
         client = client_of(first)
-        refused(lambda: [client.fill(10, 30_000) for _ in range(400)], saying="space exceeded")
-        client.call("Compact", revision=client.call("DeleteRange", key=b"fill/0", range_end=b"fill/1")["header"]["revision"])
+        refused(lambda: [client.fill(min(100, 300_000 // value_bytes), value_bytes) for _ in range(1000)], saying="space exceeded")
+        point = client.call("DeleteRange", key=b"fill/0", range_end=b"fill/1")["header"]["revision"]
+        client.call("Compact", revision=point, physical=True)
+        count = count_filled(client)
+        # So small a disk cannot keep the log of such a burst until it is archived.
+        cluster.command("snapshot", "archive")
+        client.call("DeleteRange", **prefix(b"fill/"))
         cluster.wait_archived()
         cluster.kill()
+        old = shutil.disk_usage(disks[0]).used
         for member in cluster.members:
             member.data = member.flags["data_dir"] = member.data.with_name("node-1")
         cluster.members = [first]
-        flags = [f"--data-dir={first.data}", "--name=a", f"--initial-cluster={cluster.initial()}"]
-        run(cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--new-cluster", *flags)
+        flags = [f"--data-dir={first.data}", "--name=a", f"--initial-cluster={cluster.initial()}", f"--to-revision={point}"]
+        run(cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--new-cluster", *flags, variables={"TMPDIR": str(Path.cwd())})
         cluster.start()
         cluster.check()
         for member in others:
             cluster.members.append(member)
             cluster.join(member).wait_logged()
         cluster.check()
-        return f"{shutil.disk_usage(disks[0]).used >> 20} of 128 MiB used"
+        expect_equal([count_filled(client_of(it)) for it in cluster.members], [count] * len(names), "the restored keys")
+        return f"{old >> 20} of 128 MiB used before, and {shutil.disk_usage(disks[0]).used >> 20} after"
+
+
+def count_filled(client):
+    return client.call("Range", **prefix(b"fill/"), count_only=True)["count"]
+
+
+def full_single_member(cluster):
+    return restore_beside_old_data(cluster, "a", 1000)
+
+
+def full_cluster(cluster):
+    return restore_beside_old_data(cluster, "abc", 30_000)
+
+
+def cold_storage(cluster):
+    """The first snapshot moves to Glacier. The leader names the cause, and the log is still archived."""
+    gateway = Gateway()
+    with gateway.as_endpoint():
+        with archiving(cluster) as put:
+            put()
+        cold = next(it for it in gateway.requests if it.startswith("PUT") and "/snapshot/" in it).split()[-1]
+        gateway.refuse = lambda request: request.path == cold and (403, "InvalidObjectState")
+        with archiving(cluster, "archive_seal = false") as put:
+            wait_for("the cause", lambda: any("Glacier" in it.read_text() for it in Path().glob("*.log")))
+            wait_for("a snapshot", lambda: sum(it.startswith("PUT") and "/snapshot/" in it for it in gateway.requests) > 1)
+            revision = put()["to"]["revision"]
+        expect_equal(status(cluster)["revision"], revision, "the restored revision")
 
 
 def behind_proxy(cluster):
@@ -273,7 +311,7 @@ def repeated_restores(cluster):
 def measure_restore(cluster, *flags):
     """Return the most private memory in MiB."""
     shutil.rmtree("disk/data", ignore_errors=True)
-    restore, memory = subprocess.Popen([cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--data-dir=disk/data", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE), 0
+    restore, memory = subprocess.Popen([cluster.chainfire, "snapshot", "restore", cluster.url, KEY, "--data-dir=disk/data", *flags], env=environment() | {"TMPDIR": "disk"}, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE), 0
     while restore.poll() is None:
         memory = max([memory, *map(int, re.findall(r"RssAnon:\s*(\d+)", Path(f"/proc/{restore.pid}/status").read_text()))])
         time.sleep(0.02)
@@ -339,4 +377,7 @@ def interrupted(cluster):
 
 
 SHORT = (typed_arguments, rotated_keys, two_addresses)
-LONG = (restore_in_outage, limited_store, doubtful_answers, beside_old_data, behind_proxy, repeated_restores, long_history, interrupted)
+LONG = (
+    restore_in_outage, limited_store, doubtful_answers, cold_storage, full_single_member, full_cluster, behind_proxy,
+    repeated_restores, long_history, interrupted,
+)  # fmt: skip
