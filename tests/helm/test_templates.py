@@ -158,7 +158,8 @@ class Templates(unittest.TestCase):
             mounts = {it["mountPath"]: it["name"] for it in container["volumeMounts"]}
             self.assertEqual(
                 {it["name"]: it["value"] for it in container["env"] if "value" in it},
-                {"AWS_ENDPOINT_URL": "https://s3.test", "AWS_REGION": "no", "AWS_CA_BUNDLE": "/archive-ca/ca.crt"},
+                {"AWS_ENDPOINT_URL": "https://s3.test", "AWS_REGION": "no", "AWS_CA_BUNDLE": "/archive-ca/ca.crt"}
+                | ({"TMPDIR": "/tmp"} if kind == "Job" else {}),
             )
             self.assertEqual(container["envFrom"], [{"secretRef": {"name": "1"}}])
             self.assertEqual(volumes[mounts["/archive-ca"]]["secret"]["secretName"], "2")
@@ -175,7 +176,7 @@ class Templates(unittest.TestCase):
             objects = render(serviceAccountName="a", backup={"enabled": False}, restore=restore)
             job, (members,) = pod(objects, "Job")["spec"], objects["StatefulSet"]
             self.assertEqual(job["containers"][0]["args"][1:4], ["restore", "s3://b/$$(POD)", argument])
-            self.assertEqual([it["name"] for it in job["volumes"]], ["data", "keys"])
+            self.assertEqual([it["name"] for it in job["volumes"]], ["data", "chainfire-tmp", "keys"])
             self.assertEqual(members["spec"]["replicas"], 0)
             self.assertIn("chainfire/restore-job", members["metadata"]["annotations"])
 
