@@ -138,6 +138,31 @@ async fn a_transaction_that_is_too_long_for_apply_is_served_beside_batch_consume
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
+async fn a_transaction_that_cannot_catch_up_with_the_changes_holds_its_ranges() {
+    const REFRESH: &str = "txn.refresh";
+    let (cluster, holds) = with_held_deletes();
+    let client = cluster.client();
+    fill(&client, "queue/", 600, 0).await;
+    holds.hold(REFRESH);
+    let head = RangeRequest { limit: 1, ..RangeRequest::new(KeyRange::prefix("queue/")) };
+    let mut steps = vec![TxnOperation::Range(head); 40];
+    steps.push(Step::put("seen", "1"));
+    let reader = async { client.txn(Txn::new().then(steps)).timeout(PATIENCE).await };
+    let writers = async {
+        let is_served =
+            async |key| client.put(key, "v").timeout(Duration::from_secs(1)).await.is_ok();
+        holds.wait_reached(REFRESH).await;
+        let is_held =
+            async || (!is_served("queue/new").await && is_served("other").await).then_some(());
+        eventually("only the writes to the queue wait", is_held).await;
+        holds.release(REFRESH);
+    };
+    tokio::join!(reader, writers).0.expect("the reader is served");
+    client.put("queue/new", "v").timeout(PATIENCE).await.expect("the hold has ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
 async fn large_deletes_and_compactions_wait_for_earlier_deletes_and_other_writes_do_not() {
     let (cluster, holds) = with_held_deletes();
     let client = cluster.client();

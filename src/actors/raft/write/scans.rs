@@ -5,6 +5,7 @@
 //! a retry picks up its result.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -123,12 +124,27 @@ impl Writes {
         let scanned = self.read_until(give_up, self.scans.scan(operation, full)).await?;
         turn.finish_scan();
         let Some(scanned) = scanned else { return Ok(None) };
+        let scanned_at = match &scanned {
+            LogOperation::Prepared(parts) => parts.1.revision,
+            _ => u64::MAX,
+        };
         let state = self.engine.state().clone();
-        let refreshed = blocking(move || {
+        let mut refresh = pin!(blocking(move || {
+            crash_point("txn.refresh");
             let view = state.view()?;
             counted(&view, machine::refresh(&view, scanned, &limits)?)
-        });
-        let refreshed = refreshed.await.map_err(unreadable)?;
+        }));
+        let refreshed = match timeout_at(give_up, &mut refresh).await {
+            Ok(refreshed) => refreshed,
+            Err(_elapsed) => {
+                // Keys may change faster than they are examined, so that no attempt is long enough.
+                if self.engine.state().revision() > scanned_at {
+                    turn.note_outdated();
+                }
+                refresh.await
+            }
+        };
+        let refreshed = refreshed.map_err(unreadable)?;
         self.scans.finished.lock().retain(|(scanned, ..)| scanned != operation);
         Ok(refreshed)
     }
