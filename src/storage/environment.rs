@@ -7,7 +7,7 @@
 //! - Only environments inside a [`DataDir`](super::DataDir) are opened. This process holds the
 //!   directory's lock while they are open, so no other process writes to the files.
 //! - heed refuses to open the same environment twice in one process.
-//! - Callers cannot set `NO_LOCK` or `WRITE_MAP`. LMDB's own lock file stays in use and the map is
+//! - Callers cannot set `NO_LOCK` or `WRITE_MAP`. LMDB's own locks stay in use and the map is
 //!   read-only, so a stray write faults and corrupts nothing.
 //! - Callers can set `NO_SYNC` only through [`Durability::OnDemand`], and must then verify or
 //!   discard the whole environment after a crash.
@@ -132,6 +132,12 @@ impl Environment {
         reader_table::allocate(directory, options.readers_max)?;
         // SAFETY: the module's documentation explains why these flags and this file are sound.
         let env = unsafe { open_options.flags(flags).open(directory) }.map_err(failed)?;
+        // The simulator has no frozen file systems, and its runs must not depend on `/proc`.
+        #[cfg(all(target_os = "linux", not(simulation)))]
+        // SAFETY: nothing has used the environment.
+        unsafe {
+            reader_table::detach(directory)?;
+        }
         durable_file::sync_directory(directory)?;
         env.clear_stale_readers().map_err(failed)?;
         let page_bytes = PageFile::open(&directory.join(DATABASE))?;
