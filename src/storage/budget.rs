@@ -39,6 +39,8 @@ pub(crate) struct Usage {
     pub(crate) total: u64,
     /// The free space that is available to this process.
     pub(crate) free: u64,
+    /// The free space that the file system keeps for itself or for root.
+    pub(crate) unavailable: u64,
     /// The pages of the state that are in use.
     pub(crate) state_used: u64,
     /// The state's database file.
@@ -113,7 +115,7 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     let Usage { total, free, state_used, state_files, fixed_files, map, .. } = *usage;
     let margin = margin(total);
     let fixed = margin + margin.max(fixed_files) + usage.log_overhead + usage.audit_files;
-    let usable = total.saturating_sub(fixed);
+    let usable = total.saturating_sub(usage.unavailable).saturating_sub(fixed);
     let log_share = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
     // The log takes half as much again for the entries that are waiting to be purged.
     let by_disk = usable.saturating_sub(log_share + log_share / 2) / COPIES;
@@ -299,6 +301,13 @@ mod tests {
     fn the_limits_are_those_in_the_manual() {
         let limits = [128 * MIB, GIB, 8 * GIB, 26 * GIB].map(|it| divide(&empty(it)).limit / MIB);
         assert_eq!(limits, [36, 295, 2_535, 8_192]);
+    }
+
+    #[test]
+    fn the_blocks_that_are_reserved_for_root_add_no_capacity() {
+        let (whole, unavailable) = (empty(GIB), 64 * MIB);
+        let reserving = Usage { free: whole.free - unavailable, unavailable, ..whole };
+        assert_eq!(divide(&reserving).capacity / MIB, 275);
     }
 
     #[test]

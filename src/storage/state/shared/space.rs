@@ -79,6 +79,7 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
     let usage = Usage {
         total: disk.total_bytes,
         free: disk.free_bytes,
+        unavailable: disk.unavailable_bytes,
         state_used: stats.used_bytes,
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
