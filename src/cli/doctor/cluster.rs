@@ -138,11 +138,8 @@ fn lag(statuses: &[&NodeStatus], lagging: &BTreeSet<NodeId>) -> Finding {
 fn space(statuses: &[&NodeStatus]) -> Finding {
     let used = |status: &NodeStatus| {
         let space = status.space;
-        space
-            .used_bytes
-            .saturating_mul(100)
-            .checked_div(space.limit_bytes)
-            .unwrap_or(100 * u64::from(space.is_full))
+        // A full disk has a limit of zero.
+        space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes).unwrap_or(100)
     };
     let Some(fullest) = statuses.iter().max_by_key(|status| used(status)) else {
         return Finding::ok("space", "unknown");
@@ -290,7 +287,7 @@ mod tests {
     fn each_state_of_a_member_is_reported_under_its_name() {
         use Level::{Failed, Warning};
         type Inject = fn(&mut Survey);
-        let cases: [(Inject, Level, &str); 16] = [
+        let cases: [(Inject, Level, &str); 17] = [
             (
                 |it| it.each[2].1 = Err(Failure::NoEndpoint.into()),
                 Failed,
@@ -355,6 +352,7 @@ mod tests {
                 Warning,
                 "n2 uses 90% of its space; n3 uses",
             ),
+            (|it| change(it, 2, |it| it.space.limit_bytes = 0), Failed, "n3 uses 100% of"),
         ];
         for (inject, level, text) in cases {
             let mut survey = healthy();

@@ -282,8 +282,8 @@ pub(super) async fn undo_advice(
     let (used, limit) = (status.space.used_bytes, status.space.limit_bytes);
     // The members' sizes differ slightly, and history is compacted early from three quarters on.
     if status.compact_revision > revision || used > limit - limit / 16 {
-        "the store is full, so the earlier values are compacted to free space; only a backup or the \
-         archive can bring them back"
+        "the store is full, so the earlier values may be compacted at once; only a backup or the \
+         archive can then bring them back"
             .to_owned()
     } else if used > limit - limit / 4 {
         format!("the store is nearly full, so its history may be compacted at once\n{command}")

@@ -47,8 +47,9 @@ impl Writes {
             if !is_deleting {
                 return Err(RequestError::Refused {
                     reason: format!(
-                        "node {node} has disk space for the tombstones of only {keys} keys; delete \
-                         smaller ranges and run 'chainfire compact' after each, or add disk space"
+                        "node {node} has disk space for the tombstones of only {keys} keys; free \
+                         space there, start the voters that are down, or delete smaller ranges and \
+                         run 'chainfire compact' after each"
                     ),
                 });
             }
