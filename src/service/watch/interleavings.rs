@@ -31,7 +31,7 @@ use crate::types::{
 };
 
 const SEED: u64 = 1;
-const SCHEDULES: usize = 400;
+const SCHEDULES: usize = 1_200;
 /// Two such values exceed what the hub caches of a revision, and one page of history.
 const LARGE_BYTES: usize = 600_000;
 const LAST_REVISION: u64 = 7;
