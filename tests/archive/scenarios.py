@@ -159,8 +159,9 @@ def bad_objects(cluster):
     cluster.restore(KEY, "--to-revision=2")
     part.unlink()
     refused(cluster.restore, KEY, "--to-revision=2", saying=f"{part.name}: it is missing")
-    # The cluster finds the gap, and closes it.
+    # The cluster closes the gap, and then replaces the snapshot that lacks its part.
     cluster.start()
+    wait_for("a new snapshot", lambda: [it for it in manifest.parent.iterdir() if it != manifest and "#" not in it.name])
     cluster.expect_restorable()
 
 
