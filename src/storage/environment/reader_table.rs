@@ -87,7 +87,7 @@ mod tests {
             durability: Durability::EveryCommit,
             read_ahead: false,
         };
-        Environment::open(directory, &options).unwrap()
+        Environment::open(directory, &options).expect("a new environment")
     }
 
     #[test]
