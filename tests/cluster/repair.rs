@@ -347,14 +347,11 @@ async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
 async fn a_page_corrupted_under_a_running_node_returns_no_wrong_value_and_is_repaired() {
     let (mut cluster, index) = damaged_while_running().await;
     let client = cluster.client_of(index);
-    eventually("the value is read through the node", async || {
-        match client.get("looked-for").await {
-            Ok(read) => {
-                assert_eq!(read.expect("it exists").value, VALUE);
-                Some(())
-            }
-            Err(_) => None,
-        }
+    // The first reads may find the value in memory, if the node has replayed it at its start.
+    eventually("the value is read through the repaired node", async || {
+        let read = client.get("looked-for").await.ok()?;
+        assert_eq!(read.expect("it exists").value, VALUE);
+        cluster.nodes[index].log().contains("the state was replaced by a healthy one").then_some(())
     })
     .await;
     wait_repaired(&cluster, index).await;
