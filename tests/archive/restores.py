@@ -34,8 +34,7 @@ def archiving(cluster, settings=""):
     """Run a node of `serve`. Yield a function that writes, waits for the archive, and returns its range."""
 
     def put():
-        flags = [f"--endpoints={node.client}", "--credentials=a/root-credentials.toml", "--output=json"]
-        revision = json.loads(run(cluster.chainfire, *flags, "put", "key", "value"))["revision"]
+        revision = json.loads(run(*cluster.cli, "--output=json", "put", "key", "value"))["revision"]
         return wait_for("the archive", lambda: next((it for it in ranges() if it["to"]["revision"] == revision), None))
 
     def ranges():
@@ -44,6 +43,7 @@ def archiving(cluster, settings=""):
     Path("node.toml").write_text(f'[backup]\narchive = "{cluster.url}"\n{settings}')
     with serving(cluster.chainfire, Path.cwd(), "a", "--config=node.toml") as (node,):
         shutil.copy("a/cluster-key.toml", ".")
+        cluster.cli = [cluster.chainfire, f"--endpoints={node.client}", "--credentials=a/root-credentials.toml"]
         yield put
 
 
@@ -205,16 +205,17 @@ def full_cluster(cluster):
 
 
 def cold_storage(cluster):
-    """The first snapshot moves to Glacier. The leader names the cause, and the log is still archived."""
+    """The first snapshot moves to Glacier. The leader names the cause, and still archives the log and a new snapshot."""
     gateway = Gateway()
     with gateway.as_endpoint():
         with archiving(cluster) as put:
             put()
         cold = next(it for it in gateway.requests if it.startswith("PUT") and "/snapshot/" in it).split()[-1]
         gateway.refuse = lambda request: request.path == cold and (403, "InvalidObjectState")
-        with archiving(cluster, "archive_seal = false") as put:
+        with archiving(cluster) as put:
             wait_for("the cause", lambda: any("Glacier" in it.read_text() for it in Path().glob("*.log")))
-            wait_for("a snapshot", lambda: sum(it.startswith("PUT") and "/snapshot/" in it for it in gateway.requests) > 1)
+            refused(lambda: status(cluster), saying="Glacier")
+            refused(lambda: run(*cluster.cli, "snapshot", "archive"), saying="Glacier")
             revision = put()["to"]["revision"]
         expect_equal(status(cluster)["revision"], revision, "the restored revision")
 
