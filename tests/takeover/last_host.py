@@ -9,10 +9,10 @@ import grpc
 
 from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.process import run
-from tests.harness.waiting import TIMEOUT_S
+from tests.harness.waiting import TIMEOUT_S, wait_for
 from tests.takeover.members import WayBack, client_of, digests
 
-REMOVED = "permanently removed"
+REMOVED, FORWARDING = "permanently removed", "forwarding clients until"
 
 
 def expect_etcd_exits(member, saying):
@@ -153,13 +153,19 @@ def back_without_quorum(cluster):
     cluster.check(*map(way_back.restore, cluster.members))
 
 
+def hold_snapshot(member):
+    """From its next start, until the returned file is removed."""
+    (hold := Path("hold/snapshot.piece")).parent.mkdir()
+    hold.touch()
+    member.environment = ["CHAINFIRE_HOLD_DIR=hold"]
+    return hold
+
+
 def while_receiving(cluster):
     """Needs a debug build. The last host forwards its clients until it has the data, also after a restart."""
     *_, c = cluster.members or cluster.add("abc")
     change_over(cluster)
-    (hold := Path("hold/snapshot.piece")).parent.mkdir()
-    hold.touch()
-    c.environment = ["CHAINFIRE_HOLD_DIR=hold"]
+    hold = hold_snapshot(c)
     for _ in range(2):
         cluster.check(cluster.replace(c, stop=signal.SIGKILL))
         expect("ready node=" not in c.server.log.read_text(), "the snapshot was not held")
@@ -169,6 +175,42 @@ def while_receiving(cluster):
     c.wait_logged()
     expect_equal(client_of(c).call("Status")["header"]["member_id"], c.listed()["c"]["ID"], "the member that serves")
     cluster.check()
+
+
+def serving_later(cluster):
+    """Needs a debug build. The others lose their quorum while the last host forwards, and lack it when it starts."""
+    a, b, c = cluster.add("abc")
+    change_over(cluster)
+    hold_snapshot(c)
+    cluster.check(cluster.replace(c))
+    for restarted, relays in (((a, b), 2), ((c, a, b), 1)):
+        for member in restarted:
+            member.server.stop()
+        if c in restarted:
+            c.start()
+        wait_for("the last host's own listener", lambda: c.curl(f"{c.url}/version"))
+        for member in (a, b):
+            member.start()
+        wait_for("forwarding", lambda relays=relays: c.server.log.read_text().count(FORWARDING) >= relays)
+        cluster.check(c)
+        expect("ready node=" not in c.server.log.read_text(), "the snapshot was not held")
+
+
+def strangers_while_receiving(cluster):
+    """Needs a debug build. Without a trusted network, a forwarded client neither gains nor loses rights."""
+    a, _, c = cluster.add_with_tls("abc")
+    for member in cluster.members:
+        plain = f"http://{member.address}:2382"
+        member.flags["advertise_client_urls"] = f"{plain},{member.url}"
+        member.flags["listen_client_urls"] = f"{plain},http://0.0.0.0:2383,https://0.0.0.0:2379"
+    change_over(cluster)
+    hold_snapshot(c)
+    cluster.check(cluster.replace(c))
+    forwarded = [it for it in c.server.log.read_text().splitlines() if FORWARDING in it]
+    expect_equal([any(f":{port}" in it for it in forwarded) for port in (2379, 2382, 2383)], [True, True, False], "the forwarded ports")
+    expect('"true"' in run("curl", "-sS", f"http://{c.address}:2382/health"), "the member does not forward")
+    theirs, ours = (run("curl", "-sS", "--data", '{"key": "aw=="}', f"http://{it.address}:2382/v3/kv/range") for it in (a, c))
+    expect(ours == theirs and "revision" not in ours, f"a stranger's read: {ours}")
 
 
 def while_receiving_tls(cluster):

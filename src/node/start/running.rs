@@ -302,22 +302,40 @@ impl Running {
         use crate::node::takeover::relay::{Relay, wait_until_ready};
 
         let Prepared { config, certificates, lifetime, .. } = &self.prepared;
-        let has_data = self.storage.state.node_registry().borrow().last_node_id > 0;
+        let mut registry = self.storage.state.node_registry();
+        let has_data = registry.borrow().last_node_id > 0;
         if has_data || !comes_from_etcd(&config.data_dir) {
             return self.serve_etcd(listeners, api);
         }
         let (tls, identity) = (certificates.to_peers.as_ref(), self.storage.directory.identity());
-        let mut ready = Box::pin(wait_until_ready(&self.actors.handles, &lifetime.exit));
-        let relay = tokio::select! {
+        let ready = || Box::pin(wait_until_ready(&self.actors.handles, &lifetime.exit));
+        let mut relay = tokio::select! {
             relay = Box::pin(Relay::find(config, tls, identity)) => relay,
-            () = &mut ready => None,
+            () = ready() => None,
         };
-        let Some(relay) = relay else { return self.serve_etcd(listeners, api) };
-        let (relayed, others): (Vec<_>, _) = listeners.into_iter().partition(|it| relay.covers(it));
-        let mut servers = self.serve_etcd(others, api);
-        relay.run(&relayed, ready).await;
-        servers.extend(self.serve_etcd(relayed, api));
-        servers
+        loop {
+            let is_covered = |it: &Listener| relay.as_ref().is_some_and(|relay| relay.covers(it));
+            let (relayed, others): (Vec<_>, _) = listeners.iter().cloned().partition(is_covered);
+            let mut servers = self.serve_etcd(others, api);
+            if let Some(relay) = relay {
+                relay.run(&relayed, ready()).await;
+            }
+            servers.extend(self.serve_etcd(relayed, api));
+            // If the others lack a quorum now, they may have one long before this member has data.
+            let found = tokio::select! {
+                biased;
+                _ = async { registry.wait_for(|it| it.last_node_id > 0).await.is_ok() } => None,
+                () = ready() => None,
+                found = Box::pin(Relay::find_later(config, tls, identity)) => Some(found),
+            };
+            relay = found.filter(|found| listeners.iter().any(|it| found.covers(it)));
+            if relay.is_none() {
+                return servers;
+            }
+            for server in servers {
+                server.stop(Duration::ZERO).await;
+            }
+        }
     }
 
     #[cfg(feature = "etcd")]

@@ -2,12 +2,14 @@
 //!
 //! # Invariants
 //! - A forwarded client has the rights that this member would give it. So unless the network is
-//!   trusted, only clients with a certificate and those on loopback are forwarded.
-//! - The other member is chosen once, after it has served a read, so members form no cycle.
+//!   trusted, a local client must not appear as a stranger, nor a stranger as a local client or
+//!   with this member's certificate.
+//! - The other member has listed itself, so it has data, and members form no cycle.
 //!
 //! # On failure
-//! The member serves its listeners itself, as any member without data does.
+//! The member serves its listeners itself, as any member without data does, and keeps searching.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -64,13 +66,31 @@ impl<'a> Relay<'a> {
         Some(Self { config, router, routes })
     }
 
+    /// Repeats the search until a member serves.
+    pub(in crate::node) async fn find_later(
+        config: &'a NodeConfig,
+        tls: Option<&TlsClient>,
+        identity: &Identity,
+    ) -> Self {
+        loop {
+            sleep(PROBE_EVERY).await;
+            if let Some(relay) = Box::pin(Self::find(config, tls, identity)).await {
+                return relay;
+            }
+        }
+    }
+
     /// Returns whether the clients of a listener can be forwarded.
     pub(in crate::node) fn covers(&self, listener: &Listener) -> bool {
         let proxy = Proxy::new(self.config, listener);
         let Some(Ok(route)) = self.routes.found.get(&proxy.clients) else { return false };
         let has_ca = self.config.tls.http.as_ref().is_some_and(|it| it.ca.is_some());
+        // A host name may stand for loopback.
+        let stays_remote = is_remote(listener.local_addr())
+            && route.address.parse().is_ok_and(is_remote)
+            && !route.lends_certificate();
         self.config.etcd_mode.iter().any(|mode| mode.trusts_network)
-            || has_ca && listener.has_tls() && !proxy.has_both_schemes
+            || (has_ca && listener.has_tls() || stays_remote) && !proxy.has_both_schemes
             || listener.local_addr().ip().is_loopback() && route.lends_certificate()
     }
 
@@ -117,6 +137,12 @@ pub(in crate::node) async fn wait_until_ready(handles: &NodeHandles, exit: &Exit
         () = ready => {}
         _ = exit.reported() => {}
     }
+}
+
+/// Returns whether no connection to this address comes over loopback.
+fn is_remote(address: SocketAddr) -> bool {
+    let ip = address.ip().to_canonical();
+    !ip.is_loopback() && !ip.is_unspecified()
 }
 
 async fn search(
