@@ -11,7 +11,7 @@ from tests.harness.checks import expect, expect_equal
 from tests.harness.process import run
 from tests.harness.threads import repeating
 from tests.harness.waiting import expect_throughout, wait_for
-from tests.takeover.faults import expect_refused
+from tests.takeover.faults import expect_refused, undo_fence
 from tests.takeover.handover import (
     FINISHED,
     followers_first,
@@ -28,14 +28,14 @@ DIFFERS, DISPUTED = "differs from that of", "but its log leads to"
 APPLIED_INDEX = re.compile(rb"consistent_index\0.{7}", re.DOTALL)
 
 
-def database_of(member):
-    return member.data / "member/snap/db"
+def database_of(member, directory="member"):
+    return member.data / directory / "snap/db"
 
 
-def change_value(member, value):
-    data = database_of(member).read_bytes()
+def change_value(member, value, directory="member"):
+    data = database_of(member, directory).read_bytes()
     expect(value in data, "the database lacks the value")
-    database_of(member).write_bytes(data.replace(value, b"!" + value[1:]))
+    database_of(member, directory).write_bytes(data.replace(value, b"!" + value[1:]))
 
 
 def lose_writes(cluster, member):
@@ -102,6 +102,26 @@ def changed_value(cluster):
     cluster.join(c).wait_logged()
     cluster.replace_all()
     cluster.check()
+
+
+def found_after_fence(cluster):
+    """Needs a debug build. The second member has fenced, and the conversion that it voted for is gone."""
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.check()
+    cluster.replace(a).wait_logged()
+    b.server.stop(signal.SIGTERM)
+    replace(cluster, b, "takeover.fenced").wait_logged("crash point")
+    for member in (a, b):
+        member.server.stop()
+    change_value(b, cluster.pairs["k/000"].encode(), "member.etcd")
+    replace(cluster, b).expect_exit(1, "their hashes differ")
+    b.expect_exit(1, "move member.etcd into it under the name member")
+    fenced = [it for it in (a, b) if (it.data / "member.etcd").exists()]
+    undo_fence(cluster, *fenced)
+    cluster.replace_all(cluster.program)
+    cluster.check(a, c)
+    cluster.expect_problem(a, "Replace member b:")
 
 
 def lost_writes(cluster):

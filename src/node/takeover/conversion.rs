@@ -150,10 +150,11 @@ impl Conversion<'_> {
 
     /// Offers nothing for as long as this log is the best.
     async fn dispute(&self, log: Rank, error: &ConvertError) -> Result<(), ConvertError> {
+        let advice = self.participant.shared.borrow().fence_advice();
         tracing::error!(
             "takeover: the data differs from that of {}: {error}. The cluster changes over only if \
              a third voter confirms that database. Otherwise put etcd back on every voter, and \
-             --check will name the member to replace",
+             --check will name the member to replace{advice}",
             self.participant.replica.name(log.member)
         );
         self.wait_for(|it| it.candidates.iter().max().is_some_and(|best| *best != log)).await

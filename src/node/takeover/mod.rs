@@ -333,8 +333,11 @@ impl Member<'_> {
             let is_needed = situation.own.elector.step != ElectionStep::Waiting
                 && (situation.own.offer.is_some() || situation.is_covered());
             // The remaining verdicts decide which member the message names.
-            let must_exit = review.is_complete && !is_needed;
-            return if must_exit { Err(failed(self.config, divergence)) } else { Ok(false) };
+            if is_needed || !review.is_complete {
+                return Ok(false);
+            }
+            let advice = participant.shared.borrow().fence_advice();
+            return Err(failed(self.config, format!("{divergence}{advice}")));
         }
         self.status
             .send_if_modified(|it| review.is_complete && !replace(&mut it.is_compared, true));
@@ -491,7 +494,7 @@ impl Member<'_> {
 
 fn failed(config: &NodeConfig, reason: impl ToString) -> StartError {
     let reason = format!(
-        "{}. etcd's files are unchanged; see docs/operations/takeover.md",
+        "{}. etcd's files are unchanged; see 'Troubleshooting a takeover' in the manual",
         reason.to_string()
     );
     StorageError::io("take over", &config.data_dir, io::Error::other(reason)).into()

@@ -63,6 +63,20 @@ enum Declined {
     Read(#[from] ReadError),
 }
 
+impl Shared {
+    /// Returns the sentences that must follow the advice to put etcd back, if a member has voted.
+    pub(super) fn fence_advice(&self) -> &'static str {
+        let mut members = self.peers.values().flatten().chain([&self.own]);
+        if members.all(|it| it.elector.step == ElectionStep::Waiting) {
+            return "";
+        }
+        ". etcd does not start on a host that has member.etcd. If no member has served yet, undo \
+         that fence first: stop Chainfire on every host, move each such data directory aside, create \
+         an empty one with mode 700, and move member.etcd into it under the name member. From a \
+         --wal-dir, remove the link ffffffffffffffff-0000000000000000.wal and the directory log-*"
+    }
+}
+
 impl Participant {
     pub(super) fn new(replica: Arc<Replica>, step: ElectionStep) -> Arc<Self> {
         let etcd = Arc::clone(&replica.etcd);
