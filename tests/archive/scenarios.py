@@ -145,11 +145,13 @@ def bad_objects(cluster):
     expect("point" not in refused(cluster.restore, saying="give its cluster's key file").split("sealed")[-1], "a missing key reads as damage")
     index, rest = manifest.name.split("-", 1)
     (later := manifest.with_name(f"{int(index) + 1:020}-{rest}")).write_bytes(manifest.read_bytes())
+    shutil.copy(part, later_part := part.with_name(f"{later.name}-0"))
     for flags, saying in (["--cluster-key=other/cluster-key.toml"], "another cluster"), ([], "give its cluster's key file"):
         expect("earlier snapshot" not in refused(cluster.restore, *flags, saying=saying), "a snapshot is blamed for the key")
     refused(cluster.restore, KEY, saying=f"{later.name} out of the archive; the nearest restorable point is revision 4")
     refused(cluster.restore, KEY, saying="try its newest file first")
     later.unlink()
+    later_part.unlink()
     refused(cluster.restore, KEY, "--to-time=1h ago", saying="point is revision 1 at")
     refused(cluster.restore, KEY, "--to-revision=5", saying="point is revision 4 at")
     refused(cluster.command, "snapshot", "restore", cluster.url, KEY, "--data-dir=a.etcd", saying="not empty")
@@ -163,6 +165,30 @@ def bad_objects(cluster):
     cluster.start()
     wait_for("a new snapshot", lambda: [it for it in manifest.parent.iterdir() if it != manifest and "#" not in it.name])
     cluster.expect_restorable()
+
+
+def lost_part(cluster):
+    """What the list shows is restored, from an earlier snapshot if need be, and nothing else is."""
+    client = cluster.begin("a", directory="archive")
+    client.call("Put", key=b"key")
+    cluster.command("snapshot", "archive")
+    client.call("Put", key=b"key")
+    cluster.wait_archived()
+    cluster.kill()
+    older, newer = sorted(Path("archive").glob("*/part/*"))
+    for lost, revisions in ([newer], [1, 2, 3]), ([older], [2, 3]), ([older, newer], []):
+        aside = [it.rename(it.name) for it in lost]
+        ranges = cluster.archives()[0]["ranges"]
+        expect_equal([n for it in ranges for n in range(it["from"]["revision"], it["to"]["revision"] + 1)], revisions, "the listed revisions")
+        expect(f"missing     part/{lost[0].name}" in cluster.command("snapshot", "list", cluster.url), "the list is silent")
+        refused(cluster.command, "snapshot", "rehearse", cluster.url, KEY, saying=lost[0].name)
+        for flags, revision in ([], 3), (["--to-revision=1"], 1), (["--to-revision=2"], 2):
+            if revision in revisions:
+                expect(f"reached revision {revision} " in cluster.restore(KEY, *flags), f"revision {revision}")
+            else:
+                refused(cluster.restore, KEY, *flags, saying="it is missing")
+        for path, original in zip(aside, lost, strict=True):
+            path.rename(original)
 
 
 def times(cluster):

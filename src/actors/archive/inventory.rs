@@ -132,22 +132,14 @@ impl Inventory {
         }
     }
 
-    /// Returns the damaged objects, and the first missing part of each snapshot.
-    fn damaged(&self) -> BTreeSet<Name> {
-        let damaged = self.objects.iter().filter(|(_, it)| it.state == State::Damaged);
-        let missing = self.snapshots.iter().filter_map(|(point, snapshot)| {
-            (0..snapshot.parts)
-                .map(|it| Name::Part(*point, it))
-                .find(|it| !self.objects.contains_key(it))
-        });
-        damaged.map(|(name, _)| *name).chain(missing).collect()
-    }
-
     /// Returns the listing, with all that reading has shown.
     pub(super) fn catalog(&self) -> Catalog {
         let listed = self.objects.iter().map(|(name, object)| (*name, object.bytes)).collect();
         let sealed = self.objects.iter().filter_map(|(name, it)| Some((*name, it.is_sealed?)));
-        Catalog { sealed: sealed.collect(), damaged: self.damaged(), ..listed }
+        let damaged = self.objects.iter().filter(|(_, it)| it.state == State::Damaged);
+        let damaged = damaged.map(|(name, _)| *name).collect();
+        let count = |point: Point| Some(self.snapshots.get(&point)?.parts).filter(|it| *it > 0);
+        Catalog { sealed: sealed.collect(), damaged, ..listed }.with_missing_parts(count)
     }
 
     /// Returns the damaged objects, and the current ones that a restore refuses.

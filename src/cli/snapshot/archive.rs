@@ -215,6 +215,7 @@ pub(super) async fn list(
                 gaps.push(json!({ "from": chain.range.to, "to": to }));
             }
         }
+        lines.extend(catalog.damaged.iter().map(|name| format!("  missing     {name}")));
         let (url, snapshots) = (archive.url(), catalog.snapshots.len());
         if global.json() {
             let ranges = Vec::from_iter(chains.iter().map(|chain| chain.range));

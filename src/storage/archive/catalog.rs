@@ -1,7 +1,8 @@
 //! Decides which points can be restored, from which objects, and what may be deleted. Pure.
 //!
-//! The status, `snapshot list`, the rehearsal and the restore all follow [`Catalog::replayable`].
-//! They differ only in how many objects they have read. One that was not read counts as intact.
+//! The status, `snapshot list`, the rehearsal and the restore all follow [`Catalog::loadable`] and
+//! [`Catalog::replayable`]. They differ only in how many objects they have read. One that is listed
+//! and was not read counts as intact.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +62,22 @@ impl FromIterator<Listed> for Catalog {
 }
 
 impl Catalog {
+    /// Records the first missing part of each snapshot, given a listing with all parts. `count`
+    /// returns the number of parts in a manifest that has been read. Without it, the names show any
+    /// loss but that of the last of several parts. No snapshot is empty: it has the store's ID.
+    pub(crate) fn with_missing_parts(mut self, count: impl Fn(Point) -> Option<u64>) -> Self {
+        for &point in &self.snapshots {
+            let start = self.parts.partition_point(|(of, _)| *of < point);
+            let end = self.parts.partition_point(|(of, _)| *of <= point);
+            let parts = &self.parts[start..end];
+            let listed = parts.last().map_or(1, |(_, number)| number + 1);
+            let missing = (0..count(point).unwrap_or(listed))
+                .find(|number| parts.binary_search(&(point, *number)).is_err());
+            self.damaged.extend(missing.map(|number| Name::Part(point, number)));
+        }
+        self
+    }
+
     /// Returns the log objects that end after `index`.
     pub fn after(&self, index: u64) -> &[(LogName, u64)] {
         &self.logs[self.logs.partition_point(|(log, _)| log.last <= index)..]
@@ -155,6 +172,25 @@ mod tests {
     fn restorable(names: &[Name]) -> BTreeSet<u64> {
         let chains = names.iter().map(|name| (*name, 1)).collect::<Catalog>().chains();
         chains.iter().flat_map(|chain| chain.range.from.index..=chain.range.to.index).collect()
+    }
+
+    #[test]
+    fn a_snapshot_that_lacks_a_part_restores_nothing() {
+        let at = |index| Point { index, revision: index, time_ms: index };
+        let missing = |parts: &[u64], count: Option<u64>| {
+            let whole = [Name::Snapshot(at(9)), Name::Part(at(9), 0), Name::Snapshot(at(5))];
+            let names = parts.iter().map(|number| Name::Part(at(5), *number)).chain(whole);
+            let catalog = names.map(|name| (name, 1)).collect::<Catalog>();
+            let catalog = catalog.with_missing_parts(|point| count.filter(|_| point == at(5)));
+            let first = if catalog.damaged.is_empty() { at(5) } else { at(9) };
+            assert_eq!(catalog.chains()[0].range.from, first);
+            Vec::from_iter(catalog.damaged)
+        };
+        assert_eq!(missing(&[0, 1], None), []);
+        assert_eq!(missing(&[0, 1, 7], Some(2)), []);
+        assert_eq!(missing(&[], None), [Name::Part(at(5), 0)]);
+        assert_eq!(missing(&[0, 2], None), [Name::Part(at(5), 1)]);
+        assert_eq!(missing(&[0, 1], Some(3)), [Name::Part(at(5), 2)]);
     }
 
     #[test]

@@ -51,18 +51,17 @@ impl Archive {
     /// Lists the snapshots, and omits the log before the one that `target` is restored from. A time
     /// needs the whole log, because a clock may have passed it twice.
     pub async fn catalog_for(&self, target: Target) -> Result<Catalog, ArchiveError> {
-        let Catalog { snapshots, bytes, .. } = self.snapshots().await?;
-        if snapshots.is_empty() {
-            // The parts of an unfinished first snapshot make a directory an archive, too.
-            return self.catalog().await;
-        }
+        let mut listed = self.list("snapshot", 0).await?;
+        listed.extend(self.list("part", 0).await?);
+        let catalog = Catalog::from_iter(listed).with_missing_parts(|_| None);
+        let bases = catalog.loadable();
         let base = match target {
-            Target::End => snapshots.last(),
-            Target::Revision(revision) => snapshots.iter().rfind(|it| it.revision <= revision),
+            Target::End => bases.last(),
+            Target::Revision(revision) => bases.iter().rfind(|it| it.revision <= revision),
             _ => None,
         };
         let log = Catalog::from_iter(self.list("log", base.map_or(0, |it| it.index)).await?);
-        Ok(Catalog { snapshots, bytes: bytes.saturating_add(log.bytes), ..log })
+        Ok(Catalog { logs: log.logs, bytes: catalog.bytes.saturating_add(log.bytes), ..catalog })
     }
 
     /// Returns the ID of the cluster that wrote a snapshot.

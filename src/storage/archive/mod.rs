@@ -203,7 +203,7 @@ impl Archive {
 
     /// Lists all objects.
     pub async fn catalog(&self) -> Result<Catalog, ArchiveError> {
-        Ok(self.listing(0).await?.into_iter().collect())
+        Ok(Catalog::from_iter(self.listing(0).await?).with_missing_parts(|_| None))
     }
 
     /// Lists all snapshots, and the log objects that end at `index` or later.

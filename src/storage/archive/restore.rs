@@ -93,7 +93,10 @@ impl Archive {
         scratch: &Path,
         progress: Progress<'_>,
     ) -> Result<Recovered, ArchiveError> {
-        let (base, logs) = self.plan(catalog, target)?;
+        // If the target needs a snapshot that lacks a part, loading it names that part.
+        let (base, logs) = self
+            .plan(catalog, &catalog.loadable(), target)
+            .or_else(|_| self.plan(catalog, &catalog.snapshots, target))?;
         let mut recovered = Recovered::empty(scratch, ClusterId(self.store.0), base)?;
         let loaded = recovered
             .load(self, &mut |done, parts| progress(done, parts + logs.len() as u64))
@@ -158,10 +161,11 @@ impl Archive {
         with_nearest(error, &advice, others.chains().last().map(|chain| chain.range.to))
     }
 
-    /// Returns the snapshot and the log objects that reach the target.
+    /// Returns the snapshot among `bases` and the log objects that reach the target.
     fn plan(
         &self,
         catalog: &Catalog,
+        bases: &[Point],
         target: Target,
     ) -> Result<(Point, Vec<LogName>), ArchiveError> {
         let nearest = || {
@@ -170,7 +174,7 @@ impl Archive {
             ends.min_by_key(|it| target.offset(*it).abs())
         };
         let refused = |reason| ArchiveError::Unreachable { reason, nearest: nearest() };
-        let base = catalog.snapshots.iter().take_while(|it| target.offset(**it) <= 0).last();
+        let base = bases.iter().take_while(|it| target.offset(**it) <= 0).last();
         let base = *base.ok_or_else(|| {
             refused(format!(
                 "{} has no snapshot {}",
@@ -186,7 +190,7 @@ impl Archive {
             (reached, last) = (reached.max(log.point), log.last);
             logs.push(log);
         }
-        let is_continued = catalog.snapshots.iter().any(|it| base < *it && it.index <= last);
+        let is_continued = bases.iter().any(|it| base < *it && it.index <= last);
         match catalog.after(last).first() {
             _ if target.offset(Point { index: last, ..reached }) >= 0 || is_continued => {
                 Ok((base, logs))
@@ -198,7 +202,7 @@ impl Archive {
                 self.url_of(Name::Log(*next))
             ))),
             // The target lies in a gap that no log follows yet.
-            None if catalog.snapshots.last() != Some(&base) => {
+            None if catalog.snapshots.last().is_some_and(|it| it.index > last) => {
                 Err(refused(format!("the entries after {last} are missing from {}", self.url())))
             }
             None if target == Target::End => Ok((base, logs)),
