@@ -45,6 +45,8 @@ class Proxy(http.server.ThreadingHTTPServer):
     def __init__(self, certificate=None):
         super().__init__(("127.0.0.1", 0), Handler)
         self.fault, self.uploads, self.tokens = lambda: None, [], []
+        # The number of objects in each page of a listing of the log.
+        self.listed = []
         # Whether the conditions of uploads are "kept", "refused" or "ignored".
         self.conditions, self.wrap = "kept", lambda listener: listener
         if certificate:
@@ -105,7 +107,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 return self.rfile.read(1)
             time.sleep(0.5 if fault == "slow" else 0)
             headers = [it for it in response.getheaders() if it[0].lower() in ("etag", "last-modified")]
-            return self.respond(response.status, response.read(), headers, is_cut=fault == "cut")
+            content = response.read()
+            self.server.listed += [content.count(b"<Key>")] if "list-type" in self.path and "log" in self.path else []
+            return self.respond(response.status, content, headers, is_cut=fault == "cut")
 
     do_PUT = do_POST = do_DELETE = do_GET
 

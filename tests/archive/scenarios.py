@@ -118,6 +118,26 @@ def idle(cluster):
     wait_for("the end of all requests", lambda: time.monotonic() - requests[-1] > 12)
 
 
+def idle_with_long_past(cluster):
+    """Between two full listings, an idle member lists at most a page of the log, however much of it is retained."""
+    client, objects = cluster.begin("a"), 1500
+    for _ in range(objects):
+        client.call("Put", key=b"key")
+    cluster.command("snapshot", "archive")
+    s3.request("PUT", f"{cluster.archives()[0]['url'].removeprefix('s3://')}/log/[{1:020}-{objects:020}]-1-1-1-1")
+    cluster.kill()
+    listed = cluster.proxy.listed
+    listed.clear()
+    cluster.start()
+    wait_for("a full listing", lambda: sum(listed) > objects)
+    requests = [time.monotonic()]
+    cluster.proxy.fault = lambda: requests.append(time.monotonic())
+    wait_for("a quiet spell", lambda: time.monotonic() - requests[-1] > 12)
+    listed.clear()
+    wait_for("the next check", lambda: sum(listed) > 100, interval_s=1)
+    expect_throughout(5, lambda: sum(listed) < 1000, "a check has listed more than a page")
+
+
 def bad_objects(cluster):
     client = cluster.begin("a", directory="archive")
     for _ in range(3):
