@@ -177,6 +177,7 @@ class Search:
         self._write()
         wait_ok(self.cluster, leader := self.cluster.leader())
         method, kind = self.chance.choice(("PUT", "DELETE")), self.chance.choice(("log", "part", "snapshot"))
+        print("   ", method, kind)
         directory = f"{directory_of(leader).removeprefix('s3:/')}/{kind}/"
         alerts = self.cluster.metric(leader, "archive_gaps_total")
         s3.request(method, max(it for it in self.cluster.proxy.uploads if it.startswith(directory))[1:])

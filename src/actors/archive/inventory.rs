@@ -30,8 +30,9 @@ struct Object {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Unread,
-    /// It has been overwritten since an earlier listing.
-    Changed,
+    /// It is read even if a newer snapshot follows first: it has been current, or has been written
+    /// since an earlier listing.
+    Due,
     Intact,
     Damaged,
 }
@@ -59,14 +60,15 @@ impl Inventory {
 
     /// Takes in a listing that has every snapshot, and the log from `start` on.
     pub(super) fn update(&mut self, listing: Vec<Listed>, start: u64, now: Instant) {
+        let is_first = self.objects.is_empty();
         let listed =
             Vec::from_iter(listing.into_iter().map(|Listed { name, bytes, version, .. }| {
                 let (state, is_sealed) = match self.objects.get(&name) {
                     Some(known) if (known.bytes, known.version) == (bytes, version) => {
                         (known.state, known.is_sealed)
                     }
-                    Some(_) => (State::Changed, None),
-                    None => (State::Unread, None),
+                    None if is_first => (State::Unread, None),
+                    _ => (State::Due, None),
                 };
                 if let Name::Snapshot(point) = name {
                     let unread = Snapshot { parts: 0, age: (Duration::ZERO, now) };
@@ -77,6 +79,9 @@ impl Inventory {
         self.objects.retain(|name, _| matches!(name, Name::Log(log) if log.last < start));
         self.objects.extend(listed);
         self.snapshots.retain(|point, _| self.objects.contains_key(&Name::Snapshot(*point)));
+        for name in self.unread() {
+            self.objects.entry(name).and_modify(|it| it.state = State::Due);
+        }
     }
 
     pub(super) fn newest(&self) -> Option<Point> {
@@ -97,11 +102,11 @@ impl Inventory {
         current.fold((0, 0), |(count, bytes), (_, it)| (count + 1, it.bytes.saturating_add(bytes)))
     }
 
-    /// Returns the objects to read back: manifests, the current objects, and any that has changed.
+    /// Returns the objects to read back: manifests, the current objects, and any that is due.
     pub(super) fn unread(&self) -> Vec<Name> {
         let due = self.objects.iter().filter(|(name, object)| match object.state {
             State::Unread => matches!(name, Name::Snapshot(_)) || self.is_current(**name),
-            State::Changed => true,
+            State::Due => true,
             State::Intact | State::Damaged => false,
         });
         due.map(|(name, _)| *name).collect()
@@ -148,5 +153,27 @@ impl Inventory {
             self.is_current(**name) && self.newest().is_some_and(|it| !catalog.accepts(it, **name))
         };
         catalog.sealed.keys().filter(is_refused).chain(&catalog.damaged).copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::archive::LogName;
+
+    #[test]
+    fn a_new_snapshot_does_not_excuse_the_log_before_it_from_being_read() {
+        let at = |index| Point { index, revision: index, time_ms: index };
+        let log = |index| Name::Log(LogName { first: index, last: index, point: at(index) });
+        let listing = |names: &[Name]| {
+            let listed = |name: &Name| Listed { name: *name, bytes: 1, version: 0, modified_s: 0 };
+            names.iter().map(listed).collect()
+        };
+        let (old, new) = (Name::Snapshot(at(1)), Name::Snapshot(at(3)));
+        let mut inventory = Inventory::default();
+        inventory.update(listing(&[log(1), old, log(2)]), 0, Instant::now());
+        inventory.update(listing(&[log(1), old, log(2), log(3), new]), 0, Instant::now());
+        let unread = BTreeSet::from_iter(inventory.unread());
+        assert_eq!(unread, BTreeSet::from([old, log(2), log(3), new]));
     }
 }
