@@ -70,7 +70,7 @@ class ApiServer:
         self.server.start(command, directory=self.directory)
         self.server.wait_ready(lambda: self.status_of("GET", "/readyz") == 200)
 
-    def start_controllers(self) -> list[Server]:
+    def write_kubeconfig(self) -> Path:
         cluster = {
             "server": f"https://{self.host}:{self.port}",
             "certificate-authority": str(self.pki / "ca.crt"),
@@ -85,6 +85,10 @@ class ApiServer:
         }
         kubeconfig = self.directory / "kubeconfig"
         kubeconfig.write_text(json.dumps(config))
+        return kubeconfig
+
+    def start_controllers(self) -> list[Server]:
+        kubeconfig = self.write_kubeconfig()
         # The long lease lets them survive restarts of their only API server.
         common = [
             f"--kubeconfig={kubeconfig}", "--secure-port=0", "--kube-api-qps=200",

@@ -160,6 +160,16 @@ class Store:
     def etcdctl(self, *arguments: object, **options) -> str:
         return run(*self.etcdctl_command(*arguments, **options))
 
+    def command(self, *arguments: object) -> str:
+        """Run Chainfire's own command line on the first member."""
+        member = self.members[0]
+        pki = member.kubeadm.pki / "etcd"
+        return run(
+            self.chainfire, f"--endpoints={member.host.address}:{PEER_PORT}",
+            f"--credentials={member.kubeadm.data}/root-credentials.toml", f"--tls-ca={pki}/ca.crt",
+            f"--tls-cert={pki}/peer.crt", f"--tls-key={pki}/peer.key", "--timeout=120s", *arguments,
+        )  # fmt: skip
+
     def query(self, *arguments: object, **options) -> dict:
         return json.loads(self.etcdctl(*arguments, "--write-out=json", **options))
 
