@@ -37,7 +37,8 @@ pub(super) fn columns(text: &str) -> usize {
     ratatui::text::Span::raw(text).width()
 }
 
-fn is_invisible(character: char) -> bool {
+/// Returns whether a character outside ASCII is a control character or renders as blank.
+pub(super) fn is_invisible(character: char) -> bool {
     // Unicode classifies these as letters, marks or symbols, but they render as blank.
     let is_blank = matches!(u32::from(character),
         0x34f | 0x115f | 0x1160 | 0x17b4 | 0x17b5 | 0x180b..=0x180f | 0x2800 | 0x3164

@@ -1,5 +1,6 @@
 //! Entry points for fuzzing the command line's parsers. Compiled only for the fuzz targets.
 
+use super::kubernetes;
 use super::transfer::{Document, line};
 use super::txn::syntax;
 pub use crate::etcd::database::read::fuzzing::{etcd_bbolt, etcd_snapshot, etcd_wal};
@@ -31,5 +32,16 @@ pub fn import_document(bytes: &[u8]) {
 pub fn import_line(bytes: &[u8]) {
     if let Some(refused) = line::parse(bytes).err() {
         assert!(!refused.to_string().contains('\n'), "{refused:?}");
+    }
+}
+
+/// Decodes a Kubernetes object, and compares it with another.
+pub fn kubernetes_object(bytes: &[u8]) {
+    let Some(text) = kubernetes::decode(bytes) else { return };
+    assert!(serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok(), "{text}");
+    let other = r#"{"kind":"A","metadata":{"finalizers":["a"]},"spec":{}}"#;
+    let lines = kubernetes::difference(other, &text).unwrap_or_default();
+    for shown in [text, lines] {
+        assert!(!shown.contains(|it: char| it.is_control() && it != '\n'), "{shown:?}");
     }
 }

@@ -250,7 +250,10 @@ fn print_in_style(style: Style, terminal: &mut Terminal, pair: &KeyValue) -> std
     match style {
         Style::Pairs => print_pair(terminal, pair),
         Style::Keys => terminal.line(&pair.key),
-        Style::Values => terminal.line(&pair.value),
+        Style::Values => match terminal.decoded(&pair.value) {
+            Some(object) => terminal.line(object),
+            None => terminal.line(&pair.value),
+        },
         Style::Count => Ok(()),
     }
 }

@@ -78,6 +78,8 @@ pub(super) enum OutputFormat {
     Json,
     /// The JSON fields, one per line
     Fields,
+    /// Text with Kubernetes objects decoded, as on a terminal
+    Kubernetes,
 }
 
 impl GlobalOptions {
@@ -149,7 +151,7 @@ impl GlobalOptions {
 
     /// Returns whether the output is structured: `json` or `fields`.
     pub(super) fn json(&self) -> bool {
-        self.output != OutputFormat::Text
+        matches!(self.output, OutputFormat::Json | OutputFormat::Fields)
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 
 use serde::Serialize;
 
+use super::escape::escaped;
 use super::terminal::Terminal;
 use crate::json::Base64;
 use crate::types::{
@@ -12,8 +13,12 @@ use crate::types::{
     TxnOperationResponse, TxnResponse,
 };
 
-/// Prints the raw bytes of the key on one line and of the value on the next.
+/// Prints the key on one line and the value on the next, as raw bytes unless the value is decoded.
 pub(super) fn print_pair(terminal: &mut Terminal, pair: &KeyValue) -> io::Result<()> {
+    if let Some(object) = terminal.decoded(&pair.value) {
+        terminal.line(escaped(&pair.key))?;
+        return terminal.line(object);
+    }
     terminal.line(&pair.key)?;
     terminal.line(&pair.value)
 }

@@ -42,6 +42,7 @@ mod json;
 #[cfg(feature = "server")]
 mod keygen;
 mod keys;
+mod kubernetes;
 mod lease;
 mod lock;
 mod log_output;

@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::fields::write_fields;
 use super::global::{GlobalOptions, OutputFormat};
+use super::kubernetes;
 use crate::bounded::Bounded;
 use crate::clock;
 
@@ -19,17 +20,26 @@ pub(super) struct Terminal {
     out: Box<dyn Write>,
     /// Whether JSON is written as lines of its fields.
     in_fields: bool,
+    /// Whether Kubernetes objects are decoded.
+    decodes: bool,
 }
 
 impl Terminal {
     /// Writes to standard output.
     pub(super) fn standard() -> Self {
-        Self { out: Box::new(io::BufWriter::new(io::stdout())), in_fields: false }
+        Self { out: Box::new(io::BufWriter::new(io::stdout())), in_fields: false, decodes: false }
     }
 
     /// Writes to standard output in the format that `--output` selects.
     pub(super) fn of(global: &GlobalOptions) -> Self {
-        Self { in_fields: global.output == OutputFormat::Fields, ..Self::standard() }
+        let decodes = global.output == OutputFormat::Kubernetes || io::stdout().is_terminal();
+        Self { in_fields: global.output == OutputFormat::Fields, decodes, ..Self::standard() }
+    }
+
+    /// Returns the text to show in place of a value, if it is a Kubernetes object and this output
+    /// decodes them.
+    pub(super) fn decoded(&self, value: &[u8]) -> Option<String> {
+        if self.decodes { kubernetes::decode(value) } else { None }
     }
 
     /// Writes raw bytes.

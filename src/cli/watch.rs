@@ -8,10 +8,12 @@ use serde::Serialize;
 
 use super::bytes::to_argument;
 use super::child;
+use super::escape::escaped;
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::json::{PairJson, print_pair};
 use super::keys::KeyArguments;
+use super::kubernetes;
 use super::terminal::Terminal;
 use crate::client::Changes;
 use crate::types::WatchEvent;
@@ -27,7 +29,8 @@ pub(super) struct WatchArguments {
     /// Start at this revision; 0 = only new changes
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     rev: u64,
-    /// Also print the previous key and value of each event
+    /// Also print the previous key and value of each event; for a decoded Kubernetes object, print
+    /// only the fields that changed
     #[arg(long)]
     prev_kv: bool,
     /// Print periodic progress notifications
@@ -82,10 +85,20 @@ fn kind(event: &WatchEvent) -> &'static str {
 /// Prints an event as etcdctl does: its type, the previous pair if requested, and the pair.
 fn print(terminal: &mut Terminal, event: &WatchEvent) -> std::io::Result<()> {
     terminal.line(kind(event))?;
+    if let Some(lines) = changed_fields(terminal, event) {
+        terminal.line(escaped(&event.kv.key))?;
+        return terminal.line(lines);
+    }
     if let Some(before) = &event.prev_kv {
         print_pair(terminal, before)?;
     }
     print_pair(terminal, &event.kv)
+}
+
+/// Returns the difference between the previous and the new value, if both are decoded.
+fn changed_fields(terminal: &Terminal, event: &WatchEvent) -> Option<String> {
+    let before = terminal.decoded(&event.prev_kv.as_ref()?.value)?;
+    kubernetes::difference(&before, &terminal.decoded(&event.kv.value)?)
 }
 
 /// A key or value that no variable can hold is left empty, and named in `CHAINFIRE_WATCH_OMITTED`.

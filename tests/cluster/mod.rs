@@ -38,6 +38,7 @@ mod identity;
 mod join;
 #[cfg(debug_assertions)]
 mod join_faults;
+mod kubernetes_objects;
 mod lagging_follower;
 mod large_deletes_and_quota;
 mod leases;

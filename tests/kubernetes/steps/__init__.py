@@ -2,6 +2,7 @@
 
 from tests.kubernetes.steps import (
     api,
+    decoding,
     faults,
     load,
     membership,
@@ -20,6 +21,7 @@ STEPS = {
         monitoring.metrics,
         api.objects,
         api.deployment,
+        decoding.decoded,
         api.paging,
         api.consistent,
         api.quiet,
