@@ -16,7 +16,11 @@ export default defineConfig(({ command }) => ({
   base: "/ui/",
   plugins: [notices()],
   define: command === "serve" ? { "import.meta.env.VITE_AUTHORITY": JSON.stringify(node) } : {},
-  server: { proxy: { "/v1": toNode, "/ui/cluster.json": toNode } },
+  server: {
+    proxy: { "/v1": toNode, "/ui/cluster.json": toNode },
+    // The table of Kubernetes' fields and its test data are shared with the command line.
+    fs: { allow: [".", "../src/cli/kubernetes", "../tests/kubernetes"] },
+  },
   build: {
     target: ["chrome123", "firefox124", "safari17.5"],
     // The node embeds these files by name.

@@ -5,6 +5,7 @@ import * as bytes from "./walks/bytes.js";
 import * as cluster from "./walks/cluster.js";
 import * as finding from "./walks/finding.js";
 import * as keys from "./walks/keys.js";
+import * as kubernetes from "./walks/kubernetes.js";
 import * as opening from "./walks/opening.js";
 import * as people from "./walks/people.js";
 import * as rights from "./walks/rights.js";
@@ -39,6 +40,7 @@ async function walk() {
   await people.walk({ ...place, page });
   await bytes.walk({ ...place, page });
   await finding.walk({ ...place, page });
+  await kubernetes.walk({ ...place, page });
   await opening.walk(place);
 }
 

@@ -79,6 +79,15 @@ export class Nodes {
     return stdout;
   }
 
+  /** Runs a command to its end, with bytes on its standard input. */
+  async commandWithInput(input, ...parts) {
+    const running = promisify(execFile)(this.#binary, parts, {
+      env: this.#environment(),
+    });
+    running.child.stdin.end(input);
+    await running;
+  }
+
   /** Writes a file that is removed with the nodes, and returns its path. */
   write(name, content) {
     writeFileSync(this.#file(name), content);

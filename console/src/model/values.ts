@@ -1,15 +1,33 @@
 import { textFromBytes, type Bytes } from "./bytes";
+import { decodeObject } from "./kubernetes";
 
-export type Format = "text" | "json" | "yaml" | "hex";
+export type Format = "text" | "json" | "yaml" | "kubernetes" | "hex";
 
 /** How to show a value at first. */
 export function formatOf(key: Bytes, value: Bytes): Format {
+  // An object that is stored as JSON is readable, and can be edited, as it is.
+  if (!value.startsWith("{") && decodeObject(value) !== null) return "kubernetes";
   const text = textFromBytes(value);
   if (text === null || text.includes("\0")) return "hex";
   if (/^\s*[[{]/.test(text) && isJson(text)) return "json";
   if (/\.ya?ml$/.test(key) || /^(---|[\w.-]+:( \S.*)?$\s+[\w.-]+:|[\w.-]+:\n\s+\S)/m.test(text))
     return "yaml";
   return "text";
+}
+
+/** How to show versions of a value so that every difference is visible. Texts are shown as `preferred`. */
+export function sharedFormat(key: Bytes, versions: Bytes[], preferred: Format): Format {
+  const formats = [preferred, ...versions.map((value) => formatOf(key, value))];
+  if (formats.includes("hex")) return "hex";
+  if (!formats.includes("kubernetes")) return preferred;
+  const texts = new Set(versions.map((value) => shownAs("kubernetes", value)));
+  return texts.size === new Set(versions).size ? "kubernetes" : "hex";
+}
+
+/** The editor's syntax for a format. */
+export function languageOf(format: Format): "text" | "json" | "yaml" {
+  if (format === "kubernetes") return "json";
+  return format === "hex" ? "text" : format;
 }
 
 export function isJson(text: string): boolean {
@@ -61,6 +79,7 @@ function hexOf(character: string): string {
 
 /** A value as text in a format; only in hexadecimal can every value be shown. */
 export function shownAs(format: Format, value: Bytes): string {
+  if (format === "kubernetes") return decodeObject(value) ?? shownAs("text", value);
   const text = textFromBytes(value);
   if (format === "hex" || text === null) return hexDump(value);
   return format === "json" && isJson(text) ? indentJson(text) : text;

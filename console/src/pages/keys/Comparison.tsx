@@ -5,9 +5,10 @@ import { getPair, pages, type Pair } from "../../api/keys";
 import { useLoad } from "../../app/hooks";
 import { NO_BYTES, readable, type Bytes } from "../../model/bytes";
 import { compare, type Difference } from "../../model/compare";
+import { decodeObject } from "../../model/kubernetes";
 import { Pager } from "../../model/pager";
 import { keysWithPrefix } from "../../model/ranges";
-import { formatOf, shownAs } from "../../model/values";
+import { languageOf, sharedFormat, shownAs } from "../../model/values";
 import { count, number } from "../../model/words";
 import { Code } from "../../parts/Code";
 import { Empty, ErrorNotice, Loading } from "../../parts/notices";
@@ -121,8 +122,11 @@ function TwoValues({ name, from, to, onClose }: TwoValuesProps) {
     [name, from, to],
   );
   const [before = null, after = null] = both ?? [];
-  const isText = [before, after].every((value) => value === null || formatOf(name, value) !== "hex");
-  const shown = (value: Bytes) => shownAs(isText ? "text" : "hex", value);
+  const values = [before, after].filter((value) => value !== null);
+  // A custom resource is stored as one long line of JSON.
+  const areObjects = values.every((value) => decodeObject(value) !== null);
+  const format = sharedFormat(name, values, areObjects ? "kubernetes" : "text");
+  const shown = (value: Bytes) => shownAs(format, value);
   return (
     <section class="pane" aria-label="Both values">
       <header class="pane-head">
@@ -139,7 +143,7 @@ function TwoValues({ name, from, to, onClose }: TwoValuesProps) {
           <Code
             text={shown(after ?? before ?? NO_BYTES)}
             before={before === null || after === null ? undefined : shown(before)}
-            language="text"
+            language={languageOf(format)}
             label="What changed"
           />
         </>

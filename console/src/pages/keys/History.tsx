@@ -4,7 +4,7 @@ import { deletionBefore, versionsBefore, type Versions } from "../../api/history
 import type { Pair } from "../../api/keys";
 import { useAction, useSession } from "../../app/hooks";
 import { NO_BYTES, type Bytes } from "../../model/bytes";
-import { formatOf, shownAs } from "../../model/values";
+import { formatOf, languageOf, sharedFormat, shownAs } from "../../model/values";
 import { number } from "../../model/words";
 import { Code } from "../../parts/Code";
 import { Segments } from "../../parts/fields";
@@ -158,7 +158,8 @@ function Difference({ shown, versions, current, children }: DifferenceProps) {
   const [against, setAgainst] = useState<"before" | "now" | "none">("before");
   const previous = versions[versions.indexOf(shown) + 1];
   const other = against === "before" ? previous : against === "now" ? current : null;
-  const format = formatOf(shown.key, shown.value);
+  const values = other === null || other === undefined ? [shown.value] : [shown.value, other.value];
+  const format = sharedFormat(shown.key, values, formatOf(shown.key, shown.value));
   // A created key has changed everything; a difference to nothing would only colour it.
   const before = other === null || other === undefined ? undefined : shownAs(format, other.value);
   const text = shownAs(format, shown.value);
@@ -172,7 +173,7 @@ function Difference({ shown, versions, current, children }: DifferenceProps) {
       <Code
         text={against === "now" && before !== undefined ? before : text}
         before={against === "now" && before !== undefined ? text : before}
-        language={format === "hex" ? "text" : format}
+        language={languageOf(format)}
         label={`Value at revision ${shown.modRevision}`}
       />
     </section>

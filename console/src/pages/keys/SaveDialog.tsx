@@ -1,7 +1,7 @@
 import { putIfUnchanged, type Pair } from "../../api/keys";
 import { useAction, useSession } from "../../app/hooks";
 import type { Bytes } from "../../model/bytes";
-import { formatOf, shownAs } from "../../model/values";
+import { languageOf, sharedFormat, shownAs } from "../../model/values";
 import { Code } from "../../parts/Code";
 import { Confirm } from "../../parts/Dialog";
 import { KeyName } from "../../parts/small";
@@ -33,7 +33,7 @@ export function SaveDialog({
     if (swap.done) onSaved();
     else onConflict(swap.theirs);
   };
-  const format = [base.value, value].some((each) => formatOf(base.key, each) === "hex") ? "hex" : "text";
+  const format = sharedFormat(base.key, [base.value, value], "text");
   return (
     <Confirm title={title} verb="Save" isWide action={action} onConfirm={save} onClose={onClose}>
       <p>
@@ -42,7 +42,7 @@ export function SaveDialog({
       <Code
         text={shownAs(format, value)}
         before={shownAs(format, base.value)}
-        language="text"
+        language={languageOf(format)}
         label="What changes"
       />
     </Confirm>

@@ -4,7 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 import { putIfUnchanged, type Pair } from "../../api/keys";
 import { useAction, useSession } from "../../app/hooks";
 import { arrayFromBytes, bytesFromArray, bytesFromText, readable, textFromBytes } from "../../model/bytes";
-import { formatOf, indentJson, isJson } from "../../model/values";
+import { formatOf, indentJson, isJson, languageOf } from "../../model/values";
 import { Code } from "../../parts/Code";
 import { ErrorNotice } from "../../parts/notices";
 import { Resolution } from "./Conflict";
@@ -56,7 +56,7 @@ export function ValueEditor({ pair, onSaved, onClose }: ValueEditorProps) {
       <Code
         key={start}
         text={start}
-        language={format === "hex" ? "text" : format}
+        language={languageOf(format)}
         label={`Edit the value of ${readable(pair.key)}`}
         onChange={setText}
         isTall
