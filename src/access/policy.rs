@@ -19,6 +19,7 @@ use std::fmt;
 
 use crate::types::access::{AccessOperation, AccessRequest};
 use crate::types::etcd_records::EtcdChange;
+use crate::types::load::LoadRequest;
 use crate::types::{
     ClusterRequest, KeyRange, LogOperation, Operation, PutRequest, RangeRequest, TxnOperation,
     TxnRequest,
@@ -49,6 +50,8 @@ pub enum Action<'a> {
     Snapshot,
     /// Reading a node's audit log.
     ReadAudit,
+    /// Reading the load by client and prefix, or throttling a client.
+    Load(&'a LoadRequest),
     /// Reclaiming unused disk space on a node.
     Defragment,
     /// The status of a node.
@@ -139,6 +142,7 @@ pub fn visit_required_permissions<'a, E>(
         )
         | Action::Snapshot
         | Action::ReadAudit
+        | Action::Load(_)
         | Action::Defragment => visit(RequiredPermission::Administer),
         Action::Access(AccessRequest::WhoAmI)
         | Action::Status
@@ -294,6 +298,7 @@ impl<'a> Action<'a> {
                 false
             }
             Action::Cluster(_) => true,
+            Action::Load(request) => !matches!(request, LoadRequest::Report),
             Action::Access(
                 AccessRequest::Change { .. }
                 | AccessRequest::CreateKey { .. }

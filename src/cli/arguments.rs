@@ -31,6 +31,7 @@ use super::serve::ServeArguments;
 #[cfg(feature = "server")]
 use super::snapshot::SnapshotCommand;
 use super::status::StatusArguments;
+use super::throttle::ThrottleArguments;
 use super::transfer::{ExportArguments, ImportArguments};
 use super::txn::TxnArguments;
 use super::ui::UiArguments;
@@ -130,8 +131,14 @@ pub(super) enum ClusterCommand {
     Import(Box<ImportArguments>),
     /// Show the status of each endpoint
     Status(StatusArguments),
-    /// Monitor the cluster in a full-screen view
-    Top,
+    /// Monitor the cluster and its load by client and by prefix
+    Top {
+        /// Print one report of the load; also the default without a terminal, and with -o json
+        #[arg(long)]
+        once: bool,
+    },
+    /// Slow or disconnect a client on all members for a time
+    Throttle(ThrottleArguments),
     /// Diagnose problems in the cluster and on this machine
     Doctor(DoctorArguments),
     /// Check endpoints, as 'etcdctl endpoint' does

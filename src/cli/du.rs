@@ -4,7 +4,7 @@
 //! holds only the prefixes of the last key, and with `--top` the largest ones so far.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ffi::OsString;
 use std::io;
 
@@ -18,9 +18,12 @@ use super::escape::escaped;
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::keys::one_prefix;
+use super::load;
 use super::scan::Scan;
 use super::terminal::Terminal;
 use crate::json::Base64;
+use crate::types::Revision;
+use crate::types::load::HistoryRequest;
 
 /// The arguments of `du`.
 #[derive(Clone, Debug, Args)]
@@ -42,6 +45,9 @@ pub(super) struct DuArguments {
     /// Read at this revision; 0 = the current one
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     rev: u64,
+    /// Show the replaced and deleted versions that are still stored, instead of the current keys
+    #[arg(long, conflicts_with = "rev")]
+    history: bool,
 }
 
 /// The space that the keys of a prefix use. The largest sorts first.
@@ -73,6 +79,24 @@ struct UsageJson {
     revision: u64,
 }
 
+#[derive(Serialize)]
+struct HistoryJson {
+    prefix: Base64,
+    versions: u64,
+    /// The size of their keys and values.
+    bytes: u64,
+    /// Whether this is the last line, with the sum of everything.
+    total: bool,
+    revision: u64,
+}
+
+/// The prefixes to list.
+struct Levels {
+    prefix: Bytes,
+    separator: Bytes,
+    depth: u8,
+}
+
 pub(super) async fn run(
     global: &GlobalOptions,
     arguments: DuArguments,
@@ -86,6 +110,10 @@ pub(super) async fn run(
         Some(value) => one_prefix(arguments.prefix, value)?,
         None => arguments.prefix.unwrap_or_default(),
     });
+    if arguments.history {
+        let levels = Levels { prefix, separator, depth: arguments.depth };
+        return history(global, &levels, arguments.top, terminal).await;
+    }
     let client = global.one_shot_client()?.connect().await?;
     let mut scan = Scan::open(client, prefix.clone(), arguments.rev, false).await?;
     if !global.json() {
@@ -108,7 +136,7 @@ pub(super) async fn run(
         }
         let Some(pair) = &pair else { break };
         while open.len() < usize::from(arguments.depth)
-            && let Some(level) = next_level(key, open.last().unwrap_or(&total), &separator)
+            && let Some(level) = next_level(key, &open.last().unwrap_or(&total).prefix, &separator)
         {
             open.push(Usage::of(level));
         }
@@ -125,10 +153,58 @@ pub(super) async fn run(
     Ok(terminal.flush()?)
 }
 
+/// Prints the history of each prefix. It arrives in the order of revisions, so memory holds all
+/// prefixes that have any.
+async fn history(
+    global: &GlobalOptions,
+    levels: &Levels,
+    top: Option<u16>,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let client = global.one_shot_client()?.build()?;
+    let endpoint = load::endpoint(&client).await?;
+    let (mut sums, mut total) = (BTreeMap::<Vec<u8>, (u64, u64)>::new(), (0, 0));
+    let (mut next, mut revision) = (Some(Revision::default()), 0);
+    while let Some(from) = next {
+        let request = HistoryRequest { prefix: levels.prefix.clone(), from, revision };
+        let page = client.cluster().history_sizes(endpoint, request).await?;
+        (next, revision) = (page.next.filter(|it| it.main <= page.revision), page.revision);
+        for (key, versions, bytes) in page.keys {
+            total = (total.0 + versions, total.1 + bytes);
+            let mut above = &levels.prefix[..];
+            for _ in 0..levels.depth {
+                let Some(level) = next_level(&key, above, &levels.separator) else { break };
+                let sum = sums.entry(level.to_vec()).or_default();
+                (*sum, above) = ((sum.0 + versions, sum.1 + bytes), level);
+            }
+        }
+    }
+    let mut rows: Vec<_> = sums.into_iter().map(|(prefix, sum)| (prefix, sum, false)).collect();
+    if let Some(top) = top {
+        rows.sort_by_key(|(_, (_, bytes), _)| Reverse(*bytes));
+        rows.truncate(usize::from(top));
+    }
+    rows.push((levels.prefix.to_vec(), total, true));
+    if !global.json() {
+        terminal.line(line("history", "versions", "prefix"))?;
+    }
+    for (prefix, (versions, bytes), total) in rows {
+        if global.json() {
+            let prefix = Base64(Bytes::from(prefix));
+            terminal.json(&HistoryJson { prefix, versions, bytes, total, revision })?;
+            continue;
+        }
+        let name = if total { format!("total at revision {revision}") } else { escaped(&prefix) };
+        let (size, versions) = (BinaryBytes(bytes).to_string(), HumanCount(versions).to_string());
+        terminal.line(line(&size, &versions, &name))?;
+    }
+    Ok(terminal.flush()?)
+}
+
 /// Returns the prefix of `key` that is one level below `above`. A level's name is never empty, so
 /// `/registry/` is a single level.
-fn next_level<'a>(key: &'a [u8], above: &Usage, separator: &[u8]) -> Option<&'a [u8]> {
-    let start = above.prefix.len() + 1;
+fn next_level<'a>(key: &'a [u8], above: &[u8], separator: &[u8]) -> Option<&'a [u8]> {
+    let start = above.len() + 1;
     let at = key.get(start..)?.windows(separator.len()).position(|part| part == separator)?;
     Some(&key[..start + at + separator.len()])
 }

@@ -26,6 +26,7 @@ const SECTIONS: [(&str, &[&str]); 6] = [
             "keygen",
             "status",
             "top",
+            "throttle",
             "ui",
             "doctor",
             "alarm",

@@ -43,6 +43,7 @@ mod json;
 mod keygen;
 mod keys;
 mod lease;
+mod load;
 mod lock;
 mod log_output;
 pub mod logging;
@@ -66,6 +67,7 @@ mod signals;
 mod snapshot;
 mod status;
 mod terminal;
+mod throttle;
 mod tls;
 mod top;
 mod transfer;
@@ -170,7 +172,8 @@ fn dispatch<'a>(
         Command::Export(export) => transfer::export(global, export, terminal).boxed_local(),
         Command::Import(import) => transfer::import(global, *import, terminal).boxed_local(),
         Command::Status(status) => status::run(global, status, terminal).boxed_local(),
-        Command::Top => top::run(global).boxed_local(),
+        Command::Top { once } => top::run(global, once, terminal).boxed_local(),
+        Command::Throttle(throttle) => throttle::run(global, throttle, terminal).boxed_local(),
         Command::Doctor(doctor) => doctor::run(global, doctor, terminal).boxed_local(),
         Command::Endpoint { command } => endpoint::run(global, command, terminal).boxed_local(),
         Command::Alarm { command: AlarmCommand::List } => {

@@ -9,6 +9,7 @@
 //! clock, environment variables or the network.
 
 mod archive;
+mod client_limit;
 mod deprecated;
 mod error;
 mod etcd_api;
@@ -30,6 +31,8 @@ use serde::{Deserialize, Serialize};
 
 #[doc(hidden)]
 pub use archive::{ArchiveConfig, ArchiveUrl};
+#[doc(hidden)]
+pub use client_limit::ClientLimit;
 pub use error::ConfigError;
 pub use etcd_api::EtcdApiConfig;
 #[doc(hidden)]
@@ -127,6 +130,9 @@ pub struct NodeConfig {
     pub archive: ArchiveConfig,
     /// Limits of connections and requests.
     pub limits: LimitsConfig,
+    /// Rate limits for single clients. Each table has a `client`, which is a user or an IP address,
+    /// and `requests_per_second` or `bytes_per_second`.
+    pub client_limits: Vec<ClientLimit>,
     /// The HTTP listener.
     pub http: HttpConfig,
     /// The listener for etcd's clients.
@@ -177,6 +183,7 @@ impl Default for NodeConfig {
             backup: BackupConfig::default(),
             archive: ArchiveConfig::default(),
             limits: LimitsConfig::default(),
+            client_limits: Vec::new(),
             http: HttpConfig::default(),
             etcd: EtcdConfig::default(),
             etcd_api: EtcdApiConfig::default(),

@@ -21,7 +21,7 @@ use crate::access::Grants;
 use crate::actors::Keyring;
 use crate::auth::{JWT_ID, TRUSTED_ID, password};
 use crate::rpc::transport::SessionUser;
-use crate::service::Caller;
+use crate::service::{Caller, UserAgent};
 use crate::types::{LeaseId, Principal};
 use crate::{clock, entropy};
 
@@ -37,6 +37,7 @@ pub(super) struct Credentials {
     /// Whether the call comes from a web page that the operator has not allowed.
     is_foreign: bool,
     presented: Moment,
+    pub(super) agent: UserAgent,
 }
 
 /// A token is valid or invalid for the whole of such a moment.
@@ -60,6 +61,7 @@ impl Api {
             certificate: certificate.cloned(),
             is_foreign: self.is_foreign(headers) && self.listed_origin(headers).is_none(),
             presented: self.moment(),
+            agent: UserAgent::of(headers),
         }
     }
 
@@ -74,7 +76,13 @@ impl Api {
     /// It has neither, the one that it has is invalid, or that names no active user.
     pub(super) fn caller(&self, credentials: &Credentials, peer: &Peer) -> Result<Caller, Failure> {
         let (user, remote) = (self.user(credentials, peer.remote)?, peer.remote);
-        let caller = Caller { user, remote, request_id: entropy::draw(), signed: None };
+        let caller = Caller {
+            user,
+            remote,
+            request_id: entropy::draw(),
+            signed: None,
+            agent: credentials.agent,
+        };
         self.admit_caller(peer, &caller);
         Ok(caller)
     }

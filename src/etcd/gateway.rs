@@ -75,7 +75,8 @@ pub(super) async fn serve(
     // Base64 and field names can double the size of a message.
     let read = read(&mut body, 2 * bytes_max).await.and_then(|body| {
         if let Some((checked, peer)) = signature {
-            context.caller = Ok(signed::signer(&api, checked, body.clone(), peer)?);
+            let agent = context.credentials.agent;
+            context.caller = Ok(signed::signer(&api, checked, body.clone(), peer, agent)?);
         }
         Ok(body)
     });

@@ -14,7 +14,7 @@ use super::identity::Peer;
 use super::methods::Method;
 use crate::auth::verify::check_head;
 use crate::auth::{AmzDate, AuthError, CheckedHead, RequestHead};
-use crate::service::Caller;
+use crate::service::{Caller, UserAgent};
 use crate::{clock, entropy};
 
 /// The prefix of a signed request's `Authorization` header.
@@ -52,9 +52,10 @@ pub(super) fn signer(
     checked: CheckedHead,
     body: bytes::Bytes,
     peer: &Peer,
+    agent: UserAgent,
 ) -> Result<Caller, Failure> {
     let verified = checked.with_body(body)?;
-    let caller = Caller::of(&verified, now(), peer.remote, entropy::draw());
+    let caller = Caller::of(&verified, now(), peer.remote, entropy::draw(), agent);
     api.admit_caller(peer, &caller);
     Ok(caller)
 }

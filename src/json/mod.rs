@@ -7,7 +7,11 @@
 mod access;
 mod bytes;
 mod cluster;
+mod load;
 
 pub use access::{KeyJson, RangeJson, RoleJson, UserJson, WhoAmIJson, date};
 pub use bytes::Base64;
 pub use cluster::{JoinJson, MemberJson, StatusJson, member_role, node_role};
+pub(crate) use load::LoadJson;
+#[cfg(feature = "cli")]
+pub(crate) use load::Rates;

@@ -85,6 +85,13 @@ impl Node {
         }
     }
 
+    /// Applies `client_limits`, `limits.user_requests_per_second` and `limits.user_bytes_per_second`
+    /// of `config` to later requests.
+    #[doc(hidden)]
+    pub fn apply_limits(&self, config: &NodeConfig) {
+        self.lifecycle.apply_limits(config);
+    }
+
     /// Returns the node's ID in its cluster.
     pub fn id(&self) -> NodeId {
         self.description.node_id

@@ -88,6 +88,7 @@ pub(super) struct Instance {
     pub(super) etcd: Vec<EtcdServer>,
     pub(super) storage: OpenStorage,
     pub(super) metrics: NodeMetrics,
+    pub(super) load: std::sync::Arc<crate::service::Load>,
     pub(super) shutdown_max: Duration,
     pub(super) lifetime: Lifetime,
 }

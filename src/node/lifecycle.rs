@@ -17,6 +17,7 @@ use super::joining;
 use crate::actors::{ExitReason, NodeHandles};
 use crate::config::NodeConfig;
 use crate::runtime::{TaskTree, blocking};
+use crate::service::Load;
 use crate::sync::Mutex;
 
 /// How long requests may take to drain after a storage failure. Most can no longer complete.
@@ -31,6 +32,7 @@ pub(super) struct Lifecycle {
 struct Current {
     /// `None` during a repair, and after the node has stopped.
     handles: Option<NodeHandles>,
+    load: Arc<Load>,
     /// Whether the embedder holds the handles.
     is_pinned: bool,
     /// The reason why the node did not restart after it had stopped for a repair.
@@ -41,6 +43,7 @@ impl Lifecycle {
     pub(super) fn new(first: &Instance) -> Self {
         let current = Current {
             handles: Some(first.actors.handles.clone()),
+            load: Arc::clone(&first.load),
             is_pinned: false,
             repair_error: None,
         };
@@ -59,6 +62,11 @@ impl Lifecycle {
         current.handles.clone()
     }
 
+    /// Applies the rate limits of `config`. They also hold after a repair.
+    pub(super) fn apply_limits(&self, config: &NodeConfig) {
+        self.current.lock().load.apply_limits(config);
+    }
+
     /// Waits until the node cannot continue.
     pub(super) async fn ended(&self) -> ExitReason {
         self.ended.wait().await.clone()
@@ -71,6 +79,13 @@ impl Lifecycle {
 
     fn end(&self, reason: ExitReason) {
         let _first_wins = self.ended.set(reason);
+    }
+
+    fn resume(&self, repaired: &Instance) {
+        let mut current = self.current.lock();
+        current.handles = Some(repaired.actors.handles.clone());
+        repaired.load.inherit(&current.load);
+        current.load = Arc::clone(&repaired.load);
     }
 
     fn begin_repair(&self) -> bool {
@@ -121,7 +136,7 @@ pub(super) async fn run_lifecycle(
             }
             None => return,
         };
-        lifecycle.current.lock().handles = Some(instance.actors.handles.clone());
+        lifecycle.resume(&instance);
     };
     lifecycle.end(reason.clone());
     stop.cancelled().await;

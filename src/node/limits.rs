@@ -9,7 +9,7 @@ use crate::config::{LimitsConfig, NodeConfig};
 use crate::net::listener::ConnectionLimits;
 use crate::rpc::server::ListenerLimits;
 use crate::rpc::server::limits::{PEER_BYTES_MAX, PEER_REQUESTS_MAX};
-use crate::service::{Admission, RateLimit};
+use crate::service::Admission;
 use crate::storage::log::LogOptions;
 use crate::storage::names::STATE;
 use crate::storage::state::StateOptions;
@@ -49,12 +49,7 @@ pub(super) fn peer_limits(limits: &LimitsConfig) -> ListenerLimits {
 
 /// Returns the budget that all clients share, over RPC and over HTTP.
 pub(super) fn client_budget(limits: &LimitsConfig) -> Admission {
-    let rate_limit = RateLimit {
-        requests_per_second: limits.user_requests_per_second,
-        bytes_per_second: limits.user_bytes_per_second,
-    };
     Admission::new(to_usize(limits.node_requests_max), to_usize(limits.node_bytes_max))
-        .with_rate_limit(rate_limit)
 }
 
 /// Returns the budget that all peers share.

@@ -41,6 +41,11 @@ pub trait WireSize {
         1
     }
 
+    /// Returns the number of pairs that the reads of a response returned.
+    fn pairs(&self) -> usize {
+        0
+    }
+
     /// Returns the error kinds of the failed requests in a batch.
     fn refusals(&self) -> Vec<&'static str> {
         Vec::new()
@@ -161,12 +166,25 @@ impl WireSize for KeyValue {
 }
 
 impl WireSize for RangeResponse {
+    fn pairs(&self) -> usize {
+        self.kvs.len()
+    }
+
     fn wire_bytes(&self) -> usize {
         PART_BYTES + pairs_bytes(&self.kvs)
     }
 }
 
 impl WireSize for TxnResponse {
+    fn pairs(&self) -> usize {
+        let pairs = |response: &TxnOperationResponse| match response {
+            TxnOperationResponse::Range(range) => range.pairs(),
+            TxnOperationResponse::Txn(nested) => nested.pairs(),
+            TxnOperationResponse::Put(_) | TxnOperationResponse::DeleteRange(_) => 0,
+        };
+        self.responses.iter().map(pairs).sum()
+    }
+
     fn wire_bytes(&self) -> usize {
         PART_BYTES + self.responses.iter().map(WireSize::wire_bytes).sum::<usize>()
     }
@@ -184,6 +202,10 @@ impl WireSize for TxnOperationResponse {
 }
 
 impl WireSize for OperationResponse {
+    fn pairs(&self) -> usize {
+        if let Self::Txn(txn) = self { txn.pairs() } else { 0 }
+    }
+
     fn wire_bytes(&self) -> usize {
         match self {
             Self::Put(put) => PART_BYTES + pairs_bytes(&put.prev_kv),
@@ -206,6 +228,10 @@ impl WireSize for OperationResponse {
 }
 
 impl WireSize for Written {
+    fn pairs(&self) -> usize {
+        self.outcome.as_ref().map_or(0, WireSize::pairs)
+    }
+
     fn wire_bytes(&self) -> usize {
         self.outcome.as_ref().map_or(0, WireSize::wire_bytes)
     }

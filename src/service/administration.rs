@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::attempts::Attempts;
 use super::caller::Caller;
 use super::front_end::FrontEnd;
+use super::load::Subject;
 use super::session::Session;
 use crate::access::Action;
 use crate::machine::StateView as _;
@@ -47,7 +48,7 @@ impl FrontEnd {
             session.claim_signature(signed, Action::Cluster(&request), deadline).await?;
             session.cluster(request, deadline).await
         };
-        self.run(&session, self.calls.cluster, bytes, within, work).await
+        self.run(&session, self.calls.cluster, Subject::other(bytes).into(), within, work).await
     }
 
     /// Lists or changes users, roles and access keys. This node assigns the request ID and passes
@@ -69,7 +70,7 @@ impl FrontEnd {
             session.claim_signature(signed, Action::Access(&request(NO_ID)), deadline).await?;
             attempts.run(deadline, attempt, |_| 0).await
         };
-        self.run(&session, self.calls.access, 0, within, work).await
+        self.run(&session, self.calls.access, Subject::other(0).into(), within, work).await
     }
 
     /// Returns the members and the node registry, as this node has applied them.
@@ -103,7 +104,7 @@ impl FrontEnd {
             attempts.run(deadline, attempt, |_| 0).await?;
             Ok(())
         };
-        self.run(&session, self.calls.access, 0, within, work).await
+        self.run(&session, self.calls.access, Subject::other(0).into(), within, work).await
     }
 }
 

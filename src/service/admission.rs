@@ -1,8 +1,7 @@
 //! Admission: budgets for requests and bytes, for each connection, each user and the whole node.
 //!
 //! The users of a node share its budget fairly: no user may have more in flight than it leaves
-//! free. Capacity therefore always remains for another user. An operator may also set a rate limit
-//! per user.
+//! free. Capacity therefore always remains for another user.
 //!
 //! A request that exceeds a budget is refused at once, or waits if its front end is configured to.
 //! When a request arrives, its bytes are estimated from its own size. When its response is known,
@@ -16,7 +15,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
-use super::rate_limit::{NotAdmitted, RateLimit, RateLimiter};
+use super::rate_limit::NotAdmitted;
 use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
 use crate::sync::Mutex;
@@ -29,8 +28,6 @@ const SHARES_KEPT: usize = 64;
 pub struct Admission {
     requests: Budget,
     bytes: Budget,
-    /// The rate limit of each user.
-    rate_limit: RateLimit,
     /// The share of each user. Users without a connection or request are evicted periodically.
     shares: Mutex<HashMap<String, Arc<Share>>>,
 }
@@ -40,7 +37,6 @@ pub struct Admission {
 pub struct Share {
     requests: Budget,
     bytes: Budget,
-    limiter: RateLimiter,
     /// Limits how many long reads the user has in flight in standalone requests.
     pub(super) long_reads: Arc<Semaphore>,
     /// Queues the user's calls that wait for admission.
@@ -49,9 +45,9 @@ pub struct Share {
 
 impl Default for Share {
     fn default() -> Self {
-        let (requests, bytes, limiter, waiting) = Default::default();
+        let (requests, bytes, waiting) = Default::default();
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
-        Self { requests, bytes, limiter, long_reads, waiting }
+        Self { requests, bytes, long_reads, waiting }
     }
 }
 
@@ -71,12 +67,7 @@ impl Admission {
     /// Creates unused budgets.
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let (requests, bytes) = (Budget::new(requests_max), Budget::new(bytes_max));
-        Self { requests, bytes, rate_limit: RateLimit::default(), shares: Mutex::default() }
-    }
-
-    /// Sets the rate limit of each user.
-    pub fn with_rate_limit(self, rate_limit: RateLimit) -> Self {
-        Self { rate_limit, ..self }
+        Self { requests, bytes, shares: Mutex::default() }
     }
 
     /// Returns the share of a user, which all of its connections and requests use.
@@ -202,13 +193,11 @@ impl ConnectionAdmission {
         {
             return Err(NotAdmitted::FULL);
         }
-        let limiter = match share {
-            Some(share) => share.limiter.take(self.node.rate_limit, cost.requests, cost.bytes),
-            None => Ok(()),
-        };
-        let taken = limiter
-            .and_then(|()| if self.node.try_take(cost) { Ok(()) } else { Err(NotAdmitted::FULL) });
-        taken.inspect_err(|_| self.own.give_back(cost))
+        if !self.node.try_take(cost) {
+            self.own.give_back(cost);
+            return Err(NotAdmitted::FULL);
+        }
+        Ok(())
     }
 }
 
@@ -231,9 +220,6 @@ impl Permit {
         if let Some(share) = &self.share {
             share.bytes.take(bytes);
             share.bytes.give_back(self.cost.bytes);
-            share
-                .limiter
-                .add_bytes(self.admission.node.rate_limit, bytes.saturating_sub(self.cost.bytes));
         }
         self.cost.bytes = bytes;
     }

@@ -2,25 +2,25 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::audit::change::{action_name, target};
 use super::backend::Backend;
+use super::load::UserAgent;
 use super::{AuditCaller, AuditRecord, Decision};
 use crate::access::Action;
 use crate::actors::Credential;
 use crate::auth::TRUSTED_ID;
 use crate::rpc::transport::SessionUser;
-use crate::telemetry::{SlowLog, SlowPart};
 use crate::types::import::is_held_back;
-use crate::types::{AccessTables, Principal, Refusal, RequestError, RequestId, RequestName};
+use crate::types::{AccessTables, Principal, Refusal, RequestError, RequestId};
 
 /// The user at the other end of a connection, or the one that signed a request.
 pub(super) struct CallerIdentity {
     principal: Principal,
     /// The access key that signs its requests; none without authentication.
     access_key_id: Option<String>,
-    caller: Arc<AuditCaller>,
+    pub(super) caller: Arc<AuditCaller>,
+    pub(super) agent: UserAgent,
     origin: Origin,
 }
 
@@ -40,6 +40,7 @@ impl CallerIdentity {
     pub(super) fn new(
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
+        agent: UserAgent,
         origin: Origin,
     ) -> Self {
         let (principal, access_key_id) = match user {
@@ -52,7 +53,7 @@ impl CallerIdentity {
             user: trusted.unwrap_or(&principal.0).to_owned(),
             peer: remote,
         });
-        Self { principal, access_key_id, caller, origin }
+        Self { principal, access_key_id, caller, agent, origin }
     }
 
     pub(super) fn principal(&self) -> &Principal {
@@ -89,7 +90,7 @@ impl CallerIdentity {
         Ok(revision)
     }
 
-    fn line_id(&self) -> Option<RequestId> {
+    pub(super) fn line_id(&self) -> Option<RequestId> {
         match self.origin {
             Origin::Connection => None,
             Origin::FrontEnd { line_id } => Some(line_id),
@@ -142,22 +143,6 @@ impl CallerIdentity {
     /// Returns whether the user may perform an action. This only queries, so it is not audited.
     pub(super) fn may(&self, backend: &Backend, action: Action<'_>) -> bool {
         backend.auth.authorise(&self.principal, self.credential(), action).is_ok()
-    }
-
-    /// Logs a slow request with both of its IDs: the one that the client and the audit log use, and
-    /// the one in the replicated log.
-    pub(super) fn log_if_slow(
-        &self,
-        slow: &SlowLog,
-        began: Instant,
-        what: &str,
-        (request_id, name): (Option<RequestId>, Option<RequestName>),
-    ) {
-        let Some(took) = slow.is_slow(began) else { return };
-        let id = request_id.or(self.line_id()).map_or_else(String::new, |id| id.to_string());
-        let user = &self.principal.0;
-        let part = SlowPart { name: what, trace: name, is_root: true, took };
-        slow.write(part, format_args!("user={user:?} request_id={id}"));
     }
 
     /// Creates an audit record for this caller.

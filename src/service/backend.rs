@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 
 use super::AuditLog;
 use super::limits::{LONG_READ_BYTES_MAX, LONG_READS_MAX};
+use super::load::Load;
 use crate::actors::watch::WatchHub;
 use crate::actors::{
     AuthHandle, Health, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
@@ -29,6 +30,7 @@ pub struct Backend {
     pub(super) leases: LeaseHandle,
     pub(super) watches: WatchHub,
     pub(super) health: Health,
+    pub(crate) load: Arc<Load>,
     /// Where the console is served, `SCHEME://HOST:PORT`.
     pub(super) console: Option<String>,
     pub(super) trusts_network: bool,
@@ -69,6 +71,7 @@ impl Backend {
             leases,
             watches,
             health: handles.health.clone(),
+            load: Arc::new(Load::new(config)),
             console,
             trusts_network: etcd_mode.is_some_and(|mode| mode.trusts_network),
             directories: etcd_mode.and_then(|mode| {

@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use super::reads;
 use super::session::Session;
 use crate::access::Action;
-use crate::clock;
 use crate::machine;
 use crate::rpc::api::WriteRequest;
 use crate::rpc::sizes::WireSize;
@@ -39,7 +38,6 @@ impl Session {
         deadline: Instant,
     ) -> Result<Outcomes<RangeResponse>, RequestError> {
         check(&requests, |request| request.range.is_single())?;
-        let began = clock::monotonic();
         let permitted: Outcomes<u64> =
             requests.iter().map(|read| self.authorize_read(read)).collect();
         let serializable = requests.iter().all(|request| request.serializable);
@@ -63,7 +61,6 @@ impl Session {
             }
             responses.push(response);
         }
-        self.identity.log_if_slow(self.backend.raft.slow_log(), began, "ranges", (None, None));
         Ok(responses)
     }
 

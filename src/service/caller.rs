@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 
+use super::load::UserAgent;
 use crate::auth::{AmzDate, Verified};
 use crate::rpc::transport::SessionUser;
 use crate::types::SignedRequest;
@@ -18,6 +19,7 @@ pub struct Caller {
     pub request_id: u128,
     /// Identifies the request when it is sent again; none without authentication.
     pub signed: Option<SignedRequest>,
+    pub(crate) agent: UserAgent,
 }
 
 impl Caller {
@@ -40,7 +42,13 @@ impl Caller {
 
     /// Returns the caller of a verified request. The signature serves as the request ID for
     /// deduplication.
-    pub fn of(verified: &Verified, now: AmzDate, remote: SocketAddr, request_id: u128) -> Self {
+    pub(crate) fn of(
+        verified: &Verified,
+        now: AmzDate,
+        remote: SocketAddr,
+        request_id: u128,
+        agent: UserAgent,
+    ) -> Self {
         let by = verified.by();
         let user = SessionUser {
             principal: by.principal().clone(),
@@ -52,6 +60,6 @@ impl Caller {
             dated_seconds: verified.date().unix_seconds(),
             window_ms: valid_seconds * 1_000,
         };
-        Self { user: Some(user), remote, request_id, signed: Some(signed) }
+        Self { user: Some(user), remote, request_id, signed: Some(signed), agent }
     }
 }

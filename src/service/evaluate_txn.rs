@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use super::load::Subject;
 use super::reads::{self, Evaluated, Read};
 use super::{Caller, FrontEnd};
 use crate::access::Action;
 use crate::machine::{self, StateView as _, Visits};
-use crate::rpc::sizes::WireSize as _;
 use crate::storage::StorageError;
 use crate::storage::state::View;
 use crate::types::{OperationError, RequestError, TxnRequest, TxnResponse};
@@ -60,13 +60,13 @@ impl FrontEnd {
         read: EvaluateTxn,
         within: Duration,
     ) -> Result<TxnResponse, RequestError> {
-        let (bytes, session) = (read.request.wire_bytes(), self.session(caller));
+        let (subject, session) = (Subject::txn(&read.request), self.session(caller));
         let work = async |deadline| {
             session.rules.validate_txn(&read.request)?;
             let reader = session.reader(session.permit(None, read.action())?.auth_revision);
             session.catch_up(false, deadline).await?;
             reads::run(&session.backend, &session.long_reads, reader, read).await
         };
-        self.run(&session, self.calls.read_txn, bytes, within, work).await
+        self.run(&session, self.calls.read_txn, subject.into(), within, work).await
     }
 }

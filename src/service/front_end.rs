@@ -21,9 +21,11 @@ use super::caller::Caller;
 use super::faults::EndsOn;
 use super::health::Condition;
 use super::limits::CONNECTION_LONG_READS_MAX;
+use super::load::{Meter, Subject};
 use super::observer::{CallerRefused, RefusedRequest, RequestLog, RequestObserver};
 use super::reads::ReadRange;
 use super::request_ids::RequestIdPool;
+use super::run_call::Request;
 use super::session::Session;
 use super::watch::Watcher;
 use crate::access::Action;
@@ -40,6 +42,7 @@ use crate::rpc::sizes::WireSize;
 use crate::runtime::Tasks;
 use crate::storage::state::HistoryPin;
 use crate::types::conditions::Conditions;
+use crate::types::load::{LoadRequest, MemberLoad};
 use crate::types::{
     ClusterId, CreateWatch, Defragmented, Member, NodeId, NodeStatus, Operation, OperationResponse,
     RateSample, RequestError, TxnRequest, TxnResponse, Written,
@@ -124,11 +127,11 @@ impl FrontEndCalls {
 }
 
 /// Defines methods that run one call of a [`Session`]. A row has the signature without the caller
-/// and the timeout, the field of [`FrontEndCalls`], the size of the request, and the call.
+/// and the timeout, the field of [`FrontEndCalls`], the request's subject, and the call.
 macro_rules! session_calls {
     ($(
         $(#[$doc:meta])*
-        $name:ident($($argument:ident: $type:ty),*) -> $response:ty, $method:ident, $bytes:expr,
+        $name:ident($($argument:ident: $type:ty),*) -> $response:ty, $method:ident, $subject:expr,
             |$session:ident, $deadline:pat_param| $work:expr;
     )*) => {
         impl FrontEnd {$(
@@ -142,8 +145,8 @@ macro_rules! session_calls {
                 $($argument: $type,)*
                 within: Duration,
             ) -> Result<$response, RequestError> {
-                let (bytes, $session) = ($bytes, self.session(caller));
-                self.run(&$session, self.calls.$method, bytes, within, async |$deadline| $work).await
+                let (subject, $session) = ($subject, self.session(caller));
+                self.run(&$session, self.calls.$method, subject.into(), within, async |$deadline| $work).await
             }
         )*}
     };
@@ -151,37 +154,40 @@ macro_rules! session_calls {
 
 session_calls! {
     /// Runs a read-only transaction.
-    read_txn(request: TxnRequest) -> TxnResponse, read_txn, request.wire_bytes(),
+    read_txn(request: TxnRequest) -> TxnResponse, read_txn, Subject::txn(&request),
         |session, deadline| session.read_txn(request, false, deadline).await;
     /// Renews or queries leases.
-    lease(request: LeaseRequest) -> LeaseResponse, lease, request.wire_bytes(),
+    lease(request: LeaseRequest) -> LeaseResponse, lease, Subject::lease(&request),
         |session, deadline| session.lease(request, deadline).await;
     /// Returns the status of this node.
-    status() -> NodeStatus, status, 0,
+    status() -> NodeStatus, status, Subject::other(0),
         |session, _| session.status();
     /// Returns the members as this node knows them.
-    members() -> Vec<Member>, members, 0,
+    members() -> Vec<Member>, members, Subject::other(0),
         |session, _| session.members();
     /// Returns the conditions of the store.
-    conditions() -> Conditions, members, 0,
+    conditions() -> Conditions, members, Subject::other(0),
         |session, _| session.conditions();
     /// Reclaims unused disk space on this node.
-    defragment() -> Defragmented, defragment, 0,
+    defragment() -> Defragmented, defragment, Subject::other(0),
         |session, _| session.defragment().await;
     /// Returns every member with its status.
-    nodes() -> Vec<NodeReport>, members, 0,
+    nodes() -> Vec<NodeReport>, members, Subject::other(0),
         |session, _| session.nodes().await;
     /// Returns a member's request rates over the last hour.
-    rates(node_id: NodeId) -> Vec<RateSample>, status, 0,
+    rates(node_id: NodeId) -> Vec<RateSample>, status, Subject::other(0),
         |session, _| session.rates_of(node_id).await;
+    /// Has every member execute a request about load.
+    load(request: LoadRequest) -> Vec<MemberLoad>, status, Subject::other(request.wire_bytes()),
+        |session, _| session.load(request).await;
     /// Reads lines of this node's audit log.
-    audit(query: AuditQuery, kind: AuditKind, lines_max: usize) -> AuditLines, audit, 0,
+    audit(query: AuditQuery, kind: AuditKind, lines_max: usize) -> AuditLines, audit, Subject::other(0),
         |session, _| session.audit_lines(query, kind, lines_max).await;
     /// Opens a snapshot that contains everything acknowledged until now.
-    snapshot_open(request: SnapshotOpenRequest) -> SnapshotOpened, snapshot, 0,
+    snapshot_open(request: SnapshotOpenRequest) -> SnapshotOpened, snapshot, Subject::other(0),
         |session, deadline| session.snapshot_open(request, deadline).await;
     /// Reads a piece of an open snapshot.
-    snapshot_read(request: SnapshotReadRequest) -> SnapshotPiece, snapshot, 0,
+    snapshot_read(request: SnapshotReadRequest) -> SnapshotPiece, snapshot, Subject::other(0),
         |session, _| session.snapshot_read(request).await;
 }
 
@@ -230,11 +236,11 @@ impl FrontEnd {
         operation: Operation,
         within: Duration,
     ) -> Result<Written, RequestError> {
-        let bytes = operation.wire_bytes();
+        let subject = Subject::write(&operation);
         let signed = caller.signed;
         let session = self.session(caller);
         let work = async |deadline| session.write_standalone(signed, operation, deadline).await;
-        self.run(&session, self.calls.write, bytes, within, work).await
+        self.run(&session, self.calls.write, subject.into(), within, work).await
     }
 
     /// Applies a write that has no request ID, at most once. This node assigns an ID and retries,
@@ -248,14 +254,14 @@ impl FrontEnd {
         operation: Operation,
         within: Duration,
     ) -> Result<OperationResponse, RequestError> {
-        let bytes = operation.wire_bytes();
+        let subject = Subject::write(&operation);
         let session = self.session(caller);
         let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
         let write = |request_id, until| {
             session.write(WriteRequest { request_id, operation: operation.clone() }, until)
         };
         let work = async |deadline| attempts.run(deadline, write, WireSize::wire_bytes).await;
-        self.run(&session, self.calls.write, bytes, within, work).await
+        self.run(&session, self.calls.write, subject.into(), within, work).await
     }
 
     /// Reads a range, or something derived from one, such as its size.
@@ -272,8 +278,27 @@ impl FrontEnd {
         R: ReadRange,
         R::Response: WireSize,
     {
-        let (bytes, session) = (request.range().wire_bytes(), self.session(caller));
-        self.run(&session, self.calls.range, bytes, within, async |deadline| {
+        self.range_step(caller, request, within, &mut None).await
+    }
+
+    /// Like [`range`](Self::range), for one of the reads of a request. The first creates `meter`.
+    pub(super) async fn range_step<R>(
+        &self,
+        caller: Caller,
+        request: R,
+        within: Duration,
+        meter: &mut Option<Meter>,
+    ) -> Result<R::Response, RequestError>
+    where
+        R: ReadRange,
+        R::Response: WireSize,
+    {
+        let step = match meter.is_some() {
+            true => Request::Later(meter.as_mut().expect("the request has begun")),
+            false => Request::First(Subject::range(&request.range().range), meter),
+        };
+        let session = self.session(caller);
+        self.run(&session, self.calls.range, step, within, async |deadline| {
             session.range(request, deadline).await
         })
         .await
@@ -303,12 +328,12 @@ impl FrontEnd {
     ) -> Result<(Watcher, WatchResponse), RequestError> {
         let session = Arc::new(self.session(caller));
         let watcher = Arc::clone(&session).watcher();
-        let bytes = create.range.wire_bytes();
+        let subject = Subject::watch(create.range.wire_bytes());
         let work = async |deadline| {
             let updates = watcher.create(vec![create], deadline).await?;
             Ok(WatchResponse { updates, progress_revision: None })
         };
-        let created = self.run(&session, self.calls.watch, bytes, within, work).await?;
+        let created = self.run(&session, self.calls.watch, subject.into(), within, work).await?;
         Ok((watcher, created))
     }
 

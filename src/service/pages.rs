@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::reads::NextPage;
+use super::load::Meter;
+use super::reads::{NextPage, ReadRange};
 use super::{Caller, FrontEnd};
+use crate::rpc::sizes::WireSize;
 use crate::storage::state::HistoryPin;
 use crate::types::{RangeRequest, RangeResponse, RequestError};
 
@@ -23,6 +25,8 @@ pub struct Pages {
     pin: Option<HistoryPin>,
     /// The store's revision when the first page was read.
     revision: Option<u64>,
+    /// Makes all reads count as one request, which ends when the pages are dropped.
+    meter: Option<Meter>,
 }
 
 impl Pages {
@@ -34,13 +38,35 @@ impl Pages {
         range: RangeRequest,
     ) -> Self {
         let service = Arc::clone(service);
-        Self { service, caller, within, rest: Some(range), pin: None, revision: None }
+        Self { service, caller, within, rest: Some(range), pin: None, revision: None, meter: None }
     }
 
     /// Restarts at the first page of `range`, and keeps the pin on the revision that was read.
     #[must_use]
-    pub fn restart(self, range: RangeRequest) -> Self {
+    pub fn restart(mut self, range: RangeRequest) -> Self {
+        if let Some(meter) = &mut self.meter {
+            meter.discard_responses();
+        }
         Self { rest: Some(range), ..self }
+    }
+
+    /// Counts the time between the remaining pages as that of sending them.
+    pub fn begin_sending(&mut self) {
+        if let Some(meter) = &mut self.meter {
+            meter.begin_sending();
+        }
+    }
+
+    /// Runs a read as a part of the same request.
+    ///
+    /// # Errors
+    /// As for [`FrontEnd::range`].
+    pub async fn step<R>(&mut self, read: R) -> Result<R::Response, RequestError>
+    where
+        R: ReadRange,
+        R::Response: WireSize,
+    {
+        self.service.range_step(self.caller.clone(), read, self.within, &mut self.meter).await
     }
 
     /// Returns whether everything was read.
@@ -77,14 +103,14 @@ impl Pages {
 
     /// Reads a page. Under overload, the first page is refused like any other request, and later
     /// pages are retried.
-    async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
+    async fn read(&mut self, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
         if self.pin.is_none() {
-            return self.service.range(self.caller.clone(), request.clone(), self.within).await;
+            return self.step(request.clone()).await;
         }
         let begun = Instant::now();
         loop {
             let page = NextPage(request.clone());
-            match Box::pin(self.service.range(self.caller.clone(), page, self.within)).await {
+            match Box::pin(self.step(page)).await {
                 Err(RequestError::Overloaded { retry_after_ms })
                     if begun.elapsed() < self.within =>
                 {

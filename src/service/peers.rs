@@ -17,6 +17,7 @@ use tarpc::ServerError;
 use tokio::time::Instant;
 
 use super::audit::change::{Audited, action_name, target};
+use super::load::Load;
 use super::{AuditCaller, AuditLog, AuditRecord, Decision};
 use crate::access::Action;
 use crate::actors::{AuthHandle, MembershipHandle, RaftPeers, SnapshotHandle};
@@ -57,6 +58,7 @@ pub struct PeerCalls {
     auth: Arc<AuthHandle>,
     audit: AuditLog,
     metrics: NodeMetrics,
+    load: Arc<Load>,
 }
 
 impl PeerCalls {
@@ -68,8 +70,9 @@ impl PeerCalls {
         auth: AuthHandle,
         audit: AuditLog,
         metrics: NodeMetrics,
+        load: Arc<Load>,
     ) -> Self {
-        Self { peers, snapshots, members, auth: Arc::new(auth), audit, metrics }
+        Self { peers, snapshots, members, auth: Arc::new(auth), audit, metrics, load }
     }
 
     /// Reports that the last connection from a peer has closed.
@@ -211,6 +214,7 @@ impl PeerCalls {
             Request::LastVote {} => Response::LastVote(raft.last_vote()),
             Request::Health {} => Response::Health(Ok(self.members.own_health())),
             Request::RevisionSpan {} => Response::RevisionSpan(Ok(self.auth.revision_span())),
+            Request::Load { request } => Response::Load(self.load.execute(&request)),
             Request::Rates {} => Response::Rates(Ok(self.metrics.rates())),
         }
     }

@@ -1,4 +1,4 @@
-//! Per-user rate limits.
+//! Rate limits.
 //!
 //! Each request advances a virtual clock by its cost. That clock may be up to one second ahead of
 //! real time, so short bursts pass. A user that is further ahead is refused, with the time after
@@ -34,11 +34,11 @@ impl From<NotAdmitted> for RequestError {
 
 /// The rate limits of one user. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RateLimit {
+pub(super) struct RateLimit {
     /// Requests.
-    pub requests_per_second: u64,
+    pub(super) requests_per_second: u64,
     /// Bytes of requests and responses.
-    pub bytes_per_second: u64,
+    pub(super) bytes_per_second: u64,
 }
 
 /// A user's two virtual clocks: one for requests and one for bytes.
@@ -46,20 +46,13 @@ pub struct RateLimit {
 pub(super) struct RateLimiter(Mutex<[Option<Instant>; 2]>);
 
 impl RateLimiter {
-    /// Counts a request. Refuses it, and counts nothing, when the user is too far ahead.
-    pub(super) fn take(
-        &self,
-        rate_limit: RateLimit,
-        requests: usize,
-        bytes: usize,
-    ) -> Result<(), NotAdmitted> {
-        if rate_limit == RateLimit::default() {
-            return Ok(());
-        }
-        self.take_at(monotonic(), rate_limit, requests, bytes)
+    /// Returns whether it holds nothing against later requests.
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        self.0.lock().iter().flatten().all(|until| *until <= now)
     }
 
-    fn take_at(
+    /// Counts a request. Refuses it, and counts nothing, when the user is too far ahead.
+    pub(super) fn take_at(
         &self,
         now: Instant,
         rate_limit: RateLimit,

@@ -1,4 +1,4 @@
-//! Runs one call of a front end, with admission, a deadline and metrics.
+//! Runs one call of a front end, with limits, admission, a deadline, accounting and metrics.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::admission::{Cost, Permit, Share};
 use super::front_end::FrontEnd;
+use super::load::{Meter, Subject};
 use super::observer::RequestObserver as _;
 use super::rate_limit::NotAdmitted;
 use super::session::Session;
@@ -19,13 +20,30 @@ use crate::types::RequestError;
 /// How often the first of a user's waiting calls retries admission.
 const ADMISSION_POLL: Duration = Duration::from_millis(2);
 
+/// The request to which a call belongs.
+pub(super) enum Request<'a> {
+    /// The call is the whole request.
+    Whole(Subject),
+    /// The call begins a request, whose meter it leaves for the later calls.
+    First(Subject, &'a mut Option<Meter>),
+    /// The call continues a request. That has passed its limits, so a slowed client does not hold
+    /// the resources of a large response for longer than others.
+    Later(&'a mut Meter),
+}
+
+impl From<Subject> for Request<'_> {
+    fn from(subject: Subject) -> Self {
+        Self::Whole(subject)
+    }
+}
+
 impl FrontEnd {
-    /// Runs a call of `bytes`, as a connection does for its calls.
+    /// Runs a call, as a connection does for its calls.
     pub(super) async fn run<T, F>(
         &self,
         session: &Session,
         method: Method,
-        bytes: usize,
+        request: Request<'_>,
         within: Duration,
         work: impl FnOnce(Instant) -> F,
     ) -> Result<T, RequestError>
@@ -33,28 +51,68 @@ impl FrontEnd {
         T: WireSize,
         F: Future<Output = Result<T, RequestError>>,
     {
-        let started = Instant::now();
-        let (deadline, cost) = (started + within, Cost::of_bytes(MESSAGE_BYTES + bytes));
+        let (started, mut own) = (Instant::now(), None);
+        let now = started.into_std();
+        let (meter, is_first) = match request {
+            Request::Whole(subject) => (own.insert(session.meter(subject, now)), true),
+            Request::First(subject, kept) => (kept.insert(session.meter(subject, now)), true),
+            Request::Later(meter) => (meter, false),
+        };
+        meter.advance(now);
+        let (mut deadline, mut passed) = (started + within, Ok(()));
+        if is_first && meter.has_limits() {
+            passed = match self.calls.waits {
+                true => Box::pin(meter.await_limits()).await,
+                false => meter.pass_limits(),
+            };
+            // Only the client's own deadline ends the wait for a limit.
+            let released = Instant::now();
+            meter.advance(released.into_std());
+            deadline = released + within;
+        }
+        let permit = match passed {
+            Ok(()) => self.admit(session, meter, deadline).await,
+            Err(refused) => Err(refused),
+        };
+        let outcome = match permit {
+            Err(refused) => Err(refused),
+            Ok(mut permit) => {
+                let work = pin!(work(deadline));
+                let ended = meter.measure(pin!(with_deadline(deadline, work))).await;
+                let outcome = ended.unwrap_or_else(|| Err(method.overdue()));
+                if let Ok(response) = &outcome {
+                    let bytes = response.wire_bytes();
+                    permit.correct(MESSAGE_BYTES + bytes);
+                    meter.count_response(bytes, response.pairs());
+                }
+                outcome
+            }
+        };
+        let ended = Instant::now();
+        meter.advance(ended.into_std());
+        let result = outcome.as_ref().err().map_or("ok", RequestError::name);
+        self.log.completed(method.name, result, 1, ended - started);
+        outcome
+    }
+
+    /// Takes a call's part of the budgets.
+    async fn admit(
+        &self,
+        session: &Session,
+        meter: &mut Meter,
+        deadline: Instant,
+    ) -> Result<Permit, RequestError> {
+        let cost = Cost::of_bytes(MESSAGE_BYTES + meter.request_bytes());
         let user = session.access_key_id().map(|_| self.node.share_of(&session.principal().0));
         let mut permit = self.admission.admit(user.as_ref(), cost);
         if permit.is_err() && self.calls.waits {
+            meter.begin_waiting();
             let queue = self.node.share_of(&session.principal().0);
             let admitted = timeout_at(deadline, self.wait(&queue, user.as_ref(), cost));
             permit = Box::pin(admitted).await.map_err(|_| NotAdmitted::FULL);
+            meter.advance(Instant::now().into_std());
         }
-        let outcome = match &permit {
-            Err(refused) => Err((*refused).into()),
-            Ok(_) => {
-                let ended = with_deadline(deadline, pin!(work(deadline))).await;
-                ended.unwrap_or_else(|| Err(method.overdue()))
-            }
-        };
-        if let (Ok(mut permit), Ok(response)) = (permit, &outcome) {
-            permit.correct(MESSAGE_BYTES + response.wire_bytes());
-        }
-        let result = outcome.as_ref().err().map_or("ok", RequestError::name);
-        self.log.completed(method.name, result, 1, started.elapsed());
-        outcome
+        Ok(permit?)
     }
 
     /// Waits for admission behind the earlier calls of the same user.

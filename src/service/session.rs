@@ -22,6 +22,7 @@ use super::backend::Backend;
 use super::caller::Caller;
 use super::checks::{refuse_internal_operation, validate_request_id};
 use super::limits::CONNECTION_LONG_READS_MAX;
+use super::load::UserAgent;
 use super::reads::{self, ReadRange};
 use crate::access::Action;
 use crate::actors::AuthView;
@@ -35,6 +36,7 @@ use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
 use crate::service::audit::standalone_request_id;
 use crate::sync::Mutex;
+use crate::telemetry::{Marks, Stage};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
     ClientId, ClusterRequest, ClusterResponse, Defragmented, LogOperation, Member, NodeStatus,
@@ -93,7 +95,9 @@ impl Session {
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
     ) -> Self {
-        let identity = Arc::new(CallerIdentity::new(user, remote, Origin::Connection));
+        // The native protocol has no user agent.
+        let agent = UserAgent::new(b"chainfire");
+        let identity = Arc::new(CallerIdentity::new(user, remote, agent, Origin::Connection));
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
         Self {
             backend,
@@ -115,10 +119,10 @@ impl Session {
         reads_stale: bool,
         rules: RequestRules,
     ) -> Self {
-        let Caller { user, remote, request_id, signed: _ } = caller;
+        let Caller { user, remote, request_id, signed: _, agent } = caller;
         let line_id = standalone_request_id(request_id);
         let identity =
-            Arc::new(CallerIdentity::new(user, Some(remote), Origin::FrontEnd { line_id }));
+            Arc::new(CallerIdentity::new(user, Some(remote), agent, Origin::FrontEnd { line_id }));
         let (client, import_pieces) = Default::default();
         Self { backend, identity, long_reads, reads_stale, rules, client, import_pieces }
     }
@@ -309,15 +313,16 @@ impl Session {
             auth_revision: permit.auth_revision,
             operation,
         };
-        let began = clock::monotonic();
         let what = action_name(Action::of(&write.operation));
+        Marks::set(|marks| {
+            *marks = Marks { write: Some((what, request_id, name)), stage: Stage::Begun }
+        });
         let response = match write.operation {
             LogOperation::Base(Operation::Access(_)) | LogOperation::SetAuthEnabled(_) => {
                 Box::pin(self.backend.auth.change(write, deadline)).await
             }
             _ => self.backend.raft.propose(&write, deadline).await,
         };
-        self.identity.log_if_slow(self.backend.raft.slow_log(), began, what, (request_id, name));
         permit.settle(&response, OperationResponse::made_revision);
         response
     }
@@ -329,15 +334,12 @@ impl Session {
         request: R,
         deadline: Instant,
     ) -> Result<R::Response, RequestError> {
-        let began = clock::monotonic();
         let range = request.range();
         machine::validate_range(range)?;
         let auth_revision = self.permit(None, Action::Range(range))?.auth_revision;
         self.catch_up(range.serializable, deadline).await?;
         let reader = self.reader(auth_revision);
-        let read = reads::run(&self.backend, &self.long_reads, reader, request).await;
-        self.identity.log_if_slow(self.backend.raft.slow_log(), began, "range", (None, None));
-        read
+        reads::run(&self.backend, &self.long_reads, reader, request).await
     }
 
     /// Evaluates a read-only transaction.
@@ -369,9 +371,13 @@ impl Session {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         if !serializable {
-            return self.backend.raft.read_barrier(deadline).await;
+            Marks::set(|marks| marks.stage = Stage::Confirming);
+            self.backend.raft.read_barrier(deadline).await?;
+        } else if !self.reads_stale {
+            self.backend.check_not_stale()?;
         }
-        if self.reads_stale { Ok(()) } else { self.backend.check_not_stale() }
+        Marks::set(|marks| marks.stage = Stage::Confirmed(clock::monotonic()));
+        Ok(())
     }
 
     /// Returns the status of this node.

@@ -65,16 +65,26 @@ impl SlowLog {
     /// [`write`](Self::write).
     pub fn is_slow(&self, began: Instant) -> Option<Duration> {
         let took = clock::monotonic().saturating_duration_since(began);
-        (took > self.threshold && !self.threshold.is_zero()).then_some(took)
+        self.exceeds(took).then_some(took)
     }
 
-    /// Exports the span, and logs a line unless the rate limit has been reached.
-    pub fn write(&self, part: SlowPart<'_>, details: Arguments<'_>) {
+    pub(crate) fn exceeds(&self, took: Duration) -> bool {
+        took > self.threshold && !self.threshold.is_zero()
+    }
+
+    /// Exports the span, and logs nothing.
+    pub(crate) fn export(&self, part: SlowPart<'_>, details: Arguments<'_>) {
         let SlowPart { name, trace, is_root, took } = part;
         if let Some(spans) = &self.spans {
             // The span is dropped if the queue to the collector is full.
             let _ = spans.try_send(Span::new(name, details.to_string(), trace, is_root, took));
         }
+    }
+
+    /// Exports the span, and logs a line unless the rate limit has been reached.
+    pub fn write(&self, part: SlowPart<'_>, details: Arguments<'_>) {
+        self.export(part, details);
+        let SlowPart { name, trace, took, .. } = part;
         let Some(left_out) = self.admit(clock::monotonic()) else { return };
         let trace = trace.map_or_else(String::new, |name| name.to_string());
         tracing::warn!(

@@ -51,6 +51,8 @@ pub mod lease;
 #[doc(hidden)]
 pub mod legacy;
 pub mod limits;
+#[doc(hidden)]
+pub mod load;
 mod log_operation;
 #[doc(hidden)]
 pub mod member_health;

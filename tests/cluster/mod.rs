@@ -41,6 +41,7 @@ mod join_faults;
 mod lagging_follower;
 mod large_deletes_and_quota;
 mod leases;
+mod load;
 mod locks;
 mod log_limit;
 mod logging;

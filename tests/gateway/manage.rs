@@ -123,6 +123,8 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
         ("PUT", "/v1/keys/app/a", "3"),
         ("POST", "/v1/lease/grant", "{\"TTL\":60}"),
         ("GET", "/v1/audit", ""),
+        ("GET", "/v1/load", ""),
+        ("POST", "/v1/throttles", r#"{"change":"lift","client":"app"}"#),
         ("GET", "/v1/nodes", ""),
         ("GET", "/v1/users", ""),
         ("POST", "/v1/access-keys", "{\"user\":\"root\"}"),

@@ -7,8 +7,12 @@ use futures_util::future::join_all;
 
 use super::handle::MembershipHandle;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
+use crate::types::load::{LoadRequest, MemberLoad, NoLoad, NodeLoad, knows_load};
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
+
+/// The extra time for a call about load, which matters most when a member is overloaded.
+const OVERLOADED_DELAY: Duration = Duration::from_millis(500);
 
 /// A member and the status that it reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,12 +65,41 @@ impl MembershipHandle {
         })
     }
 
+    /// Has every other member execute a request, concurrently. `own` is this node's response.
+    pub(crate) async fn load_of_each(
+        &self,
+        request: &LoadRequest,
+        own: NodeLoad,
+    ) -> Vec<MemberLoad> {
+        let own = &own;
+        let requests = self.members().into_iter().map(|member| async move {
+            let load = match self.peer(&member) {
+                None => Ok(own.clone()),
+                Some(peer) => fetch_load(&peer, request).await,
+            };
+            MemberLoad { id: member.id, name: member.name, load }
+        });
+        join_all(requests).await
+    }
+
     /// Returns the connection to a member, or `None` for this node.
     fn peer(&self, member: &Member) -> Option<PeerConnection> {
         let is_other = member.id != self.context.raft.node().node_id;
         is_other
             .then(|| self.context.members.connection(member.id, &member.peer_addr, Lane::Control))
     }
+}
+
+/// An old release would close the connection at the call, and that also carries votes.
+async fn fetch_load(peer: &PeerConnection, request: &LoadRequest) -> Result<NodeLoad, NoLoad> {
+    let limit = peer.quick_limit() + OVERLOADED_DELAY;
+    if !knows_load(&peer.status(limit).await.map_err(|_| NoLoad::Unreachable)?) {
+        return Err(NoLoad::OldRelease);
+    }
+    peer.load(request.clone(), limit).await.map_err(|error| match error.is_response() {
+        true => NoLoad::Refused(error.to_string()),
+        false => NoLoad::Unreachable,
+    })
 }
 
 async fn fetch_report(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {

@@ -18,7 +18,7 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::peer::Occupant;
 use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
-use crate::telemetry::SlowLog;
+use crate::telemetry::{Passage, SlowLog};
 use crate::types::space::{MissingSpace, SpaceLimit};
 use crate::types::{
     AccessTables, LeaseId, LogOperation, NodeId, OperationResponse, RequestError, SpaceUse,
@@ -168,6 +168,11 @@ impl RaftHandle {
     /// Returns statistics on the proposals that this node made as the leader.
     pub fn proposals(&self) -> Proposals {
         self.parts.writes.proposals()
+    }
+
+    /// Returns when a recent entry was appended, synced and committed on this node.
+    pub(crate) fn passage(&self, index: u64) -> Option<Passage> {
+        self.parts.writes.passage(index)
     }
 
     /// Returns the log of slow requests.

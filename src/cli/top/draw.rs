@@ -9,7 +9,8 @@ use ratatui::widgets::{Block, Row, Sparkline, Table};
 
 use super::view::{ClusterView, NodeView};
 use crate::cli::escape::columns;
-use crate::json::{member_role, node_role};
+use crate::cli::load;
+use crate::json::{LoadJson, member_role, node_role};
 use crate::types::{Distrust, RateSample};
 
 /// The columns of the table of nodes.
@@ -41,7 +42,17 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &ClusterView) {
     frame.render_widget(quorum(view), head);
     frame.render_widget(ratatui::text::Text::from(alerts).style(ALERT), alarms);
     draw_nodes(frame, view, nodes);
-    draw_requests(frame, view, requests);
+    match &view.load {
+        None => draw_requests(frame, view, requests),
+        Some(load) => {
+            let chart_rows = if requests.height < 20 { 0 } else { 5 };
+            let [tables, chart] =
+                Layout::vertical([Constraint::Fill(1), Constraint::Length(chart_rows)])
+                    .areas(requests);
+            draw_load(frame, load, tables);
+            draw_requests(frame, view, chart);
+        }
+    }
     frame.render_widget(Line::from("q: quit").style(Modifier::DIM), foot);
 }
 
@@ -88,6 +99,22 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &ClusterView, area: Rect) {
         .header(header)
         .block(Block::bordered().title(" nodes "));
     frame.render_widget(table, area);
+}
+
+/// Draws the clients and the prefixes, and below them what is missing, throttled or slow.
+fn draw_load(frame: &mut Frame<'_>, report: &LoadJson, area: Rect) {
+    let missing = load::missing(report).into_iter().map(|it| format!("no load from {it}"));
+    let notes = missing.chain(load::throttles(report)).chain(load::slow_requests(report));
+    let notes: Vec<_> = notes.take(usize::from(area.height / 4)).collect();
+    let [clients, prefixes, rest] =
+        Layout::vertical([Constraint::Fill(1), Constraint::Fill(1), length(notes.len())])
+            .areas(area);
+    for (lines, area) in [(load::clients(report), clients), (load::prefixes(report), prefixes)] {
+        let mut lines = lines.into_iter().map(Line::from);
+        let header = lines.next().map(|header| header.style(Modifier::REVERSED));
+        frame.render_widget(ratatui::text::Text::from_iter(header.into_iter().chain(lines)), area);
+    }
+    frame.render_widget(ratatui::text::Text::from_iter(notes).style(Color::Yellow), rest);
 }
 
 fn length(cells: usize) -> Constraint {
@@ -246,7 +273,8 @@ mod tests {
             node
         };
         let error = "a long reason ".repeat(8) + "and its advice";
-        let text = drawn(&ClusterView { nodes: vec![large(1), large(3)], error: Some(error) });
+        let text =
+            drawn(&ClusterView { nodes: vec![large(1), large(3)], error: Some(error), load: None });
         for expected in [
             "name role lag db size used writes/s reads/s p99 ms",
             "control-…tral-1-1 follower 2469134 123.00 GiB 25% 123,456 1,234,567 1.5",
@@ -258,13 +286,28 @@ mod tests {
     }
 
     #[test]
+    fn it_shows_clients_and_prefixes_as_text() {
+        use crate::types::load::{ClientName, Counts, MemberLoad, NodeLoad};
+        let (user, agent) = ("app".to_owned(), "x\x1b[2J".to_owned());
+        let client = ClientName { user, address: [10, 0, 0, 7].into(), agent };
+        let counts = Counts { requests: 50, watches: 7, ..Counts::default() };
+        let (clients, prefixes) = (vec![(client, counts)], vec![("/pods/".into(), counts)]);
+        let load = Ok(NodeLoad { window_ms: 10_000, clients, prefixes, ..NodeLoad::default() });
+        let load = Some(LoadJson::of(vec![MemberLoad { id: 1, name: "a".to_owned(), load }]));
+        let text = drawn(&ClusterView { load, ..ClusterView::default() });
+        for expected in [r"5.0 0 B 0 B 0 7 0.0 app 10.0.0.7 x\x1b[2J", "7 0.0 /pods/"] {
+            assert!(text.contains(expected), "{expected:?} is not in\n{text}");
+        }
+    }
+
+    #[test]
     fn it_shows_each_node_and_what_needs_attention() {
         let nodes = vec![
             node(1, "a", Some(NodeRole::Leader)),
             node(2, "b", Some(NodeRole::Follower)),
             node(3, "c", None),
         ];
-        let text = drawn(&ClusterView { nodes: nodes.clone(), error: None });
+        let text = drawn(&ClusterView { nodes: nodes.clone(), error: None, load: None });
         for expected in [
             "2 of 3 voters reachable: fault tolerance 0",
             "c is unreachable",
@@ -274,7 +317,11 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected:?} is not in\n{text}");
         }
-        let alone = ClusterView { nodes: nodes[1..].to_vec(), error: Some("no answer".to_owned()) };
+        let alone = ClusterView {
+            nodes: nodes[1..].to_vec(),
+            error: Some("no answer".to_owned()),
+            load: None,
+        };
         let text = drawn(&alone);
         assert!(text.contains("NO QUORUM") && text.contains("no answer"), "{text}");
     }

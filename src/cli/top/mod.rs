@@ -1,4 +1,5 @@
-//! `top`: a full-screen view of the cluster that refreshes until the user presses `q`.
+//! `top`: a full-screen view of the cluster that refreshes until the user presses `q`, or one
+//! report of its load.
 
 mod draw;
 mod view;
@@ -12,12 +13,18 @@ use tokio::time::sleep;
 
 use super::failure::CommandError;
 use super::global::GlobalOptions;
+use super::load;
+use super::terminal::Terminal;
+use crate::types::load::LoadRequest;
 use view::{ClusterView, Poller};
 
 /// The interval between two polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of queued input events.
 const KEYS_MAX: usize = 16;
+
+/// The number of clients, of prefixes and of slow requests in a report as text.
+const REPORT_ROWS_MAX: usize = 10;
 
 /// An input event from the terminal.
 enum Input {
@@ -27,10 +34,13 @@ enum Input {
 }
 
 /// Shows the cluster until the user quits.
-pub(super) async fn run(global: &GlobalOptions) -> Result<(), CommandError> {
-    if !io::stdout().is_terminal() {
-        let reason = "top requires a terminal; use 'chainfire status' instead";
-        return Err(CommandError::Usage(reason.to_owned()));
+pub(super) async fn run(
+    global: &GlobalOptions,
+    once: bool,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    if once || global.json() || !io::stdout().is_terminal() {
+        return report(global, terminal).await;
     }
     let mut poller = Poller::connect(global).await?;
     // Poll once before switching to the full screen, so that an error is printed as an ordinary
@@ -60,6 +70,25 @@ pub(super) async fn run(global: &GlobalOptions) -> Result<(), CommandError> {
 async fn next(poller: &mut Poller<'_>) -> Result<ClusterView, CommandError> {
     sleep(POLL_INTERVAL).await;
     poller.poll().await
+}
+
+/// Prints the load once.
+async fn report(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), CommandError> {
+    let report = load::fetch(&global.one_shot_client()?.build()?, LoadRequest::Report).await?;
+    for member in load::missing(&report) {
+        terminal.warn(&format!("the report lacks the clients of {member}"));
+    }
+    if global.json() {
+        terminal.json(&report)?;
+        return Ok(terminal.flush()?);
+    }
+    let mut parts = vec![load::clients(&report), load::prefixes(&report)];
+    parts.iter_mut().for_each(|table| table.truncate(1 + REPORT_ROWS_MAX));
+    parts.push(load::slow_requests(&report).into_iter().take(REPORT_ROWS_MAX).collect());
+    parts.push(load::throttles(&report));
+    let parts: Vec<_> = parts.iter().filter(|it| !it.is_empty()).map(|it| it.join("\n")).collect();
+    terminal.line(parts.join("\n\n"))?;
+    Ok(terminal.flush()?)
 }
 
 /// Reads input on a dedicated thread, because the call blocks. The thread ends with the process.

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
-use crate::client::Client;
+use crate::cli::load;
+use crate::client::{Client, Error};
+use crate::json::LoadJson;
+use crate::types::load::LoadRequest;
 use crate::types::{Member, MemberRole, NodeStatus, RateSample};
 
 /// The state of a member at the last poll.
@@ -23,6 +26,8 @@ pub(super) struct ClusterView {
     pub(super) nodes: Vec<NodeView>,
     /// The error of the latest poll, if it failed and the data is older.
     pub(super) error: Option<String>,
+    /// `None` unless the user is an administrator, and a member is recent enough to report it.
+    pub(super) load: Option<LoadJson>,
 }
 
 /// The numbers of voters and of reachable voters.
@@ -63,13 +68,15 @@ pub(super) struct Poller<'a> {
     global: &'a GlobalOptions,
     addresses: BTreeSet<String>,
     client: Client,
+    /// Cleared by a denial, so that each poll does not add one to the audit log.
+    may_see_load: bool,
 }
 
 impl<'a> Poller<'a> {
     /// Connects to `--endpoints`, from which the other members are discovered.
     pub(super) async fn connect(global: &'a GlobalOptions) -> Result<Self, CommandError> {
         let client = global.one_shot_client()?.connect().await?;
-        Ok(Self { global, addresses: BTreeSet::new(), client })
+        Ok(Self { global, addresses: BTreeSet::new(), client, may_see_load: true })
     }
 
     /// Fetches the status and the rates of every member.
@@ -84,13 +91,22 @@ impl<'a> Poller<'a> {
             self.addresses = addresses;
         }
         let cluster = self.client.cluster();
-        let (statuses, rates) = tokio::join!(cluster.status_of_each(), cluster.rates_of_each());
+        let load = async {
+            match self.may_see_load {
+                true => Some(load::fetch(&self.client, LoadRequest::Report).await),
+                false => None,
+            }
+        };
+        let (statuses, rates, load) =
+            tokio::join!(cluster.status_of_each(), cluster.rates_of_each(), load);
+        self.may_see_load &=
+            !matches!(load, Some(Err(CommandError::Client(Error::PermissionDenied { .. }))));
         let nodes = members.into_iter().map(|member| {
             let at = statuses.iter().position(|(address, _)| *address == member.client_addr);
             let status = at.and_then(|at| statuses[at].1.as_ref().ok()).cloned();
             let rates = at.and_then(|at| rates[at].1.as_ref().ok()).cloned().unwrap_or_default();
             NodeView { member, status, rates }
         });
-        Ok(ClusterView { nodes: nodes.collect(), error: None })
+        Ok(ClusterView { nodes: nodes.collect(), error: None, load: load.and_then(Result::ok) })
     }
 }

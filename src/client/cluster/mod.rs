@@ -2,6 +2,8 @@
 
 mod change;
 mod health;
+#[cfg(feature = "cli")]
+mod load;
 
 use std::time::Duration;
 

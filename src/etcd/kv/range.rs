@@ -37,7 +37,7 @@ use crate::etcd::wire::etcdserverpb::{
 };
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::runtime::Tasks;
-use crate::service::{Caller, Pages, RangeSizeRequest, SortedRangeRequest, at_revision};
+use crate::service::{Pages, RangeSizeRequest, SortedRangeRequest, at_revision};
 use crate::types::{OperationError, RangeRequest, RangeResponse, RequestError, VersionMeta};
 
 /// The number of a sorted response's pairs that are encoded at a time.
@@ -50,10 +50,10 @@ pub(in crate::etcd) async fn range(
     request: RangeMessage,
 ) -> Result<Framed, Failure> {
     let (request, caller, within) = (request_of_range(request)?, context.caller()?, context.within);
-    let mut pages = Pages::new(&api.service, caller.clone(), within, request.clone());
+    let mut pages = Pages::new(&api.service, caller, within, request.clone());
     let first = match pages.next().await {
         Err(RequestError::Operation(OperationError::ResponseTooLarge { .. })) => {
-            return sorted(api, caller, request, within).await;
+            return Box::pin(sorted(api, pages, request, within)).await;
         }
         first => first?.unwrap_or_default(),
     };
@@ -64,14 +64,13 @@ pub(in crate::etcd) async fn range(
     let (revision, count) = (first.revision, to_i64(first.count));
     drop(first);
     let begin = ResponseMessage { header, count, ..ResponseMessage::default() };
-    large(api, caller, pages, begin, at_revision(request, revision), within).await
+    Box::pin(large(api, pages, begin, at_revision(request, revision), within)).await
 }
 
 /// Sends a range that spans more than one page.
 async fn large(
     api: &Api,
-    caller: Caller,
-    pages: Pages,
+    mut pages: Pages,
     mut begin: ResponseMessage,
     request: RangeRequest,
     within: Duration,
@@ -79,10 +78,11 @@ async fn large(
     let permit = acquire_permit(&api.large_responses).await?;
     let bytes_max = api.range_bytes_max;
     let measure = RangeSizeRequest { range: request.clone(), pair_bytes, bytes_max };
-    let size = api.service.range(caller.clone(), measure, within).await?;
+    let size = pages.step(measure).await?;
     let bytes = usize::try_from(size.bytes).ok().filter(|_| size.bytes <= bytes_max);
     let bytes = bytes.ok_or_else(|| Failure::too_large(bytes_max))?;
     begin.more = size.more;
+    pages.begin_sending();
     let parts = unfold(pages.restart(request), async |mut pages| {
         let page = pages.next().await.transpose()?;
         Some((page.map(|page| encode(&pairs(page))).map_err(Failure::from), pages))
@@ -97,23 +97,24 @@ async fn large(
 /// Sends a range that spans more than one page and must be sorted.
 async fn sorted(
     api: &Api,
-    caller: Caller,
+    mut pages: Pages,
     range: RangeRequest,
     within: Duration,
 ) -> Result<Framed, Failure> {
     let permit = acquire_permit(&api.buffered_responses).await?;
     let bytes_max = api.buffered_bytes_max();
     let request = SortedRangeRequest { range, bytes_max };
-    let response =
-        api.service.range(caller, request, within).await.map_err(buffered_read_failure)?;
+    let response = pages.step(request).await.map_err(buffered_read_failure)?;
+    pages.begin_sending();
     let (header, count, more) = (api.header(response.revision), response.count, response.more);
     let begin = ResponseMessage { header, more, count: to_i64(count), ..Default::default() };
     let all = pairs(response);
     let bytes = all.encoded_len();
-    let parts = unfold(all.kvs.into_iter(), async |mut left| {
+    // The request ends when `pages` is dropped.
+    let parts = unfold((all.kvs.into_iter(), pages), async |(mut left, pages)| {
         let kvs: Vec<_> = left.by_ref().take(SORTED_PART_PAIRS).collect();
         let part = ResponseMessage { kvs, ..ResponseMessage::default() };
-        (!part.kvs.is_empty()).then(|| (Ok(encode(&part)), left))
+        (!part.kvs.is_empty()).then(|| (Ok(encode(&part)), (left, pages)))
     });
     Ok(Framed::begin(
         &begin,

@@ -39,6 +39,7 @@ pub(in crate::etcd) fn range_stream(
 fn messages(api: Arc<Api>, pages: Pages) -> Responses<RangeStreamResponse> {
     try_unfold((api, pages, None), async |(api, mut pages, count)| {
         let Some(mut page) = pages.next().await? else { return Ok(None) };
+        pages.begin_sending();
         let count = count.unwrap_or(page.count);
         page.count = if pages.is_read() { count } else { 0 };
         let range_response = Some(response_of_range(api.header(page.revision), page));

@@ -70,7 +70,7 @@ use crate::entropy;
 #[cfg(feature = "console")]
 use crate::http::console::ClusterJson;
 use crate::net::listener::ConnectionSlot;
-use crate::service::{Caller, FrontEnd, RefusedRequest};
+use crate::service::{Caller, FrontEnd, RefusedRequest, UserAgent};
 
 /// The OpenAPI description of the routes.
 pub const OPENAPI: &str = include_str!("openapi.json");
@@ -183,7 +183,8 @@ pub(super) async fn serve(
     remote: Remote,
     request: axum::extract::Request,
 ) -> Response {
-    let origin = Origin { remote: remote.address, request_id: entropy::draw() };
+    let agent = UserAgent::of(request.headers());
+    let origin = Origin { remote: remote.address, request_id: entropy::draw(), agent };
     let id = format!("{:032x}", origin.request_id);
     let mut response = match gateway.state.response(request, &remote, origin).await {
         Ok(response) => response,
@@ -293,6 +294,8 @@ impl GatewayState {
             Call::AccessKeys => manage::access_keys(self, request).await,
             Call::CreateAccessKey => manage::create_access_key(self, request).await,
             Call::Audit => manage::audit(self, request).await,
+            Call::Load => manage::load(self, request).await,
+            Call::ChangeThrottle => manage::change_throttle(self, request).await,
             Call::Tree => manage::tree(self, request).await,
             Call::Leases => manage::leases(self, request).await,
             Call::ListKeys => keys::list(self, request, key).await,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::preconditions::Preconditions;
 use crate::auth::{Target, Verified};
 use crate::budget::Reservation;
-use crate::service::Caller;
+use crate::service::{Caller, UserAgent};
 
 /// A request that may be dispatched. Only the verifier creates one.
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(super) struct Request {
 pub(super) struct Origin {
     pub(super) remote: SocketAddr,
     pub(super) request_id: u128,
+    pub(super) agent: UserAgent,
 }
 
 #[derive(Debug)]
@@ -60,10 +61,10 @@ impl Request {
         origin: Origin,
         held: Reservation,
     ) -> Self {
-        let Origin { remote, request_id } = origin;
+        let Origin { remote, request_id, agent } = origin;
         Self {
             content: Content::Open { method, target, body },
-            caller: Caller { user: None, remote, request_id, signed: None },
+            caller: Caller { user: None, remote, request_id, signed: None, agent },
             preconditions,
             replayed: AtomicBool::new(false),
             _held: held,

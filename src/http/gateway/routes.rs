@@ -35,6 +35,8 @@ pub(super) enum Call {
     AccessKeys,
     CreateAccessKey,
     Audit,
+    Load,
+    ChangeThrottle,
     Tree,
     Leases,
 }
@@ -75,6 +77,8 @@ const TABLE: &[(&str, &str, Call)] = &[
     ("GET", "/v1/access-keys", Call::AccessKeys),
     ("POST", "/v1/access-keys", Call::CreateAccessKey),
     ("GET", "/v1/audit", Call::Audit),
+    ("GET", "/v1/load", Call::Load),
+    ("POST", "/v1/throttles", Call::ChangeThrottle),
     ("GET", "/v1/tree", Call::Tree),
     ("GET", "/v1/leases", Call::Leases),
 ];

@@ -114,7 +114,7 @@ impl Verifier {
         let (bytes, held) = read(body, memory, within).await?;
         let verified = checked.with_body(bytes)?;
         refuse_unsigned_preconditions(&verified, &head.headers)?;
-        let caller = Caller::of(&verified, now(), origin.remote, origin.request_id);
+        let caller = Caller::of(&verified, now(), origin.remote, origin.request_id, origin.agent);
         Ok(Request::verified(verified, caller, preconditions, held))
     }
 

@@ -66,7 +66,7 @@ impl Running {
         });
         #[cfg(not(feature = "etcd"))]
         let on_peer_port = None::<Arc<SharedPort<StoreAcceptor>>>;
-        let protocol = Arc::new(self.peer_protocol(requests.clone()));
+        let protocol = Arc::new(self.peer_protocol(&backend, requests.clone()));
         let peers = [listeners.peer].into_iter().chain(listeners.more_peers);
         let peers = peers.map(|it| server::serve_peers(it, protocol.clone(), on_peer_port.clone()));
         let peers = peers.collect();
@@ -94,6 +94,7 @@ impl Running {
             etcd,
             storage,
             metrics,
+            load: Arc::clone(&backend.load),
             shutdown_max,
             lifetime,
         })
@@ -130,7 +131,11 @@ impl Running {
             .run_job("urls", etcd_mode::advertise(raft, nonce, urls));
     }
 
-    fn peer_protocol(&self, requests: Arc<RequestLog>) -> RpcProtocol<PeerAcceptor> {
+    fn peer_protocol(
+        &self,
+        backend: &Backend,
+        requests: Arc<RequestLog>,
+    ) -> RpcProtocol<PeerAcceptor> {
         let NodeHandles { snapshot, membership, auth, .. } = &self.actors.handles;
         let (raft, audit) = (self.raft_peers.clone(), self.audit.clone());
         let calls = PeerCalls::new(
@@ -140,6 +145,7 @@ impl Running {
             auth.clone(),
             audit,
             self.prepared.metrics.clone(),
+            Arc::clone(&backend.load),
         );
         let acceptor = PeerAcceptor {
             identity: self.identity,

@@ -3,6 +3,8 @@
 mod draining;
 mod interleavings;
 mod leadership;
+#[cfg(feature = "cli")]
+mod load;
 mod non_members;
 mod preseeding;
 mod reads;

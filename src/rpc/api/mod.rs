@@ -19,6 +19,7 @@ use crate::rpc::message::service_table;
 use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
+use crate::types::load::{HistoryPage, HistoryRequest, LoadRequest, MemberLoad};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
@@ -66,6 +67,8 @@ service_table!(StoreRequest => StoreResponse {
     PointAt(time_ms)                "point_at"      Reads,
     RevisionAt(time_ms, now_ms)     "point_at"      Reads,
     ArchiveSnapshot(ticket)         "archive_snapshot" Reads,
+    Load(request)                   "load"          Essential,
+    HistorySizes(request)           "history_sizes" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -149,4 +152,9 @@ pub trait Store {
     /// Asks the leader to upload a snapshot to the archive. The caller draws a ticket, and repeats
     /// the call until it returns the snapshot's point.
     async fn archive_snapshot(ticket: u64) -> Result<Option<Point>, RequestError>;
+    /// Reports the load of every member, after each has added or lifted a throttle if requested.
+    /// It is never refused for overload, which it is meant to end.
+    async fn load(request: LoadRequest) -> Result<Vec<MemberLoad>, RequestError>;
+    /// Measures one page of the history that this node stores.
+    async fn history_sizes(request: HistoryRequest) -> Result<HistoryPage, RequestError>;
 }

@@ -8,6 +8,7 @@ use crate::types::RequestId;
 use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
+use crate::types::load::{HistoryPage, HistoryRequest, LoadRequest, MemberLoad, NodeLoad};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 
 counts_nothing!(
@@ -22,6 +23,46 @@ counts_nothing!(
     Point,
     Option<Point>
 );
+
+/// The size of a client, a prefix or a slow request in a report.
+const LOAD_ROW_BYTES: usize = 1_024;
+
+impl WireSize for LoadRequest {
+    fn wire_bytes(&self) -> usize {
+        match self {
+            Self::Report => 0,
+            Self::Throttle(throttle) => throttle.client.len() + throttle.prefix.len(),
+            Self::Lift { client } => client.len(),
+        }
+    }
+}
+
+impl WireSize for NodeLoad {
+    fn wire_bytes(&self) -> usize {
+        let throttles = self.throttles.iter().map(|it| it.client.len() + it.prefix.len());
+        let rows = self.clients.len() + self.prefixes.len() + self.slow.len() + throttles.len();
+        rows * LOAD_ROW_BYTES + throttles.sum::<usize>()
+    }
+}
+
+impl WireSize for Vec<MemberLoad> {
+    fn wire_bytes(&self) -> usize {
+        let bytes = |member: &MemberLoad| member.load.as_ref().map_or(0, WireSize::wire_bytes);
+        self.iter().map(|member| LOAD_ROW_BYTES + bytes(member)).sum()
+    }
+}
+
+impl WireSize for HistoryRequest {
+    fn wire_bytes(&self) -> usize {
+        self.prefix.len()
+    }
+}
+
+impl WireSize for HistoryPage {
+    fn wire_bytes(&self) -> usize {
+        self.keys.iter().map(|(key, ..)| key.len() + PART_BYTES).sum()
+    }
+}
 
 impl WireSize for ImportRequest {
     fn wire_bytes(&self) -> usize {

@@ -28,6 +28,7 @@ use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::types::access::RevisionSpan;
+use crate::types::load::{LoadRequest, NodeLoad};
 use crate::types::member_health::NodeHealth;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
@@ -265,4 +266,6 @@ calls! {
     reaches(node_id: NodeId) -> bool;
     /// Returns the latest revisions of the peer's access tables that are the same for etcd.
     revision_span() -> RevisionSpan;
+    /// Has the peer execute a request about load. It must run release 0.6 or later.
+    load(request: LoadRequest) -> NodeLoad;
 }

@@ -15,6 +15,7 @@ use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, batch_count, counts_nothing};
 use crate::types::access::RevisionSpan;
 use crate::types::etcd_records::URLS_BYTES_MAX;
+use crate::types::load::{LoadRequest, NodeLoad};
 use crate::types::member_health::NodeHealth;
 pub use crate::types::snapshot_stream::StreamRead;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
@@ -262,6 +263,7 @@ service_table!(PeerRequest => PeerResponse {
     Reaches(node_id)         "reaches"          Reads,
     ReadIndexVoted(term)     "read_index_voted" Reads,
     RevisionSpan()           "revision_span"    Reads,
+    Load(request)            "load"             Essential,
 });
 
 counts_nothing!(
@@ -439,4 +441,6 @@ pub trait Peer {
     async fn read_index_voted(term: u64) -> Result<Option<LogId>, RequestError>;
     /// Returns the latest revisions of the node's access tables that are the same for etcd.
     async fn revision_span() -> Result<RevisionSpan, RequestError>;
+    /// Executes an administrator's request about load, and returns this node's. From 0.6 on.
+    async fn load(request: LoadRequest) -> Result<NodeLoad, RequestError>;
 }

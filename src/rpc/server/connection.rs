@@ -40,7 +40,7 @@ use crate::net::Stream;
 use crate::net::listener::StopSignal;
 use crate::rpc::message::{Effect, ServiceRequest as _, ServiceResponse};
 use crate::rpc::transport::{FrameError, ServerTransport, remaining, shorten};
-use crate::service::{ConnectionAdmission, Cost, Permit, RequestObserver, Share};
+use crate::service::{ConnectionAdmission, Cost, Meter, Permit, RequestObserver, Share};
 use crate::types::RequestError;
 
 /// How many requests are read before the handlers run, and how many steps the connection makes
@@ -51,6 +51,9 @@ const FAIR_SHARE: usize = 128;
 /// executed first, the client and the node would take turns being idle. Writes need no such limit,
 /// because their responses are already complete when their handlers wake up.
 const READS_PER_FLUSH: usize = 32;
+
+/// The size from which the time to send a response is measured.
+const LARGE_RESPONSE_BYTES: usize = 64 * 1_024;
 
 pub(super) type Transport<S> = ServerTransport<Stream, <S as Service>::Request, ResponseOf<S>>;
 type Channel<S> = BaseChannel<<S as Service>::Request, ResponseOf<S>, Transport<S>>;
@@ -97,6 +100,13 @@ pub(super) async fn run<S: Service>(
     Ok(())
 }
 
+/// A request that has passed the limits and the budgets.
+struct Admitted {
+    started: Instant,
+    permit: Permit,
+    meter: Option<Meter>,
+}
+
 /// A completed request. It has no message when it was cancelled.
 struct Finished<S: Service> {
     id: u64,
@@ -106,6 +116,8 @@ struct Finished<S: Service> {
     bytes: usize,
     /// Dropped, and so returned, when the response was handed to the transport.
     permit: Option<Permit>,
+    /// Present if the response is large.
+    meter: Option<Box<Meter>>,
 }
 
 struct Connection<S: Service> {
@@ -118,6 +130,8 @@ struct Connection<S: Service> {
     handlers: FuturesUnordered<BoxFuture<'static, Finished<S>>>,
     waiting: VecDeque<Finished<S>>,
     waiting_bytes: usize,
+    /// The meter of the last response, until the socket has taken it.
+    sending: Option<Box<Meter>>,
     deadline_max: Duration,
     idle_timeout: Duration,
     idle_timer: Pin<Box<Sleep>>,
@@ -141,6 +155,7 @@ impl<S: Service> Connection<S> {
             handlers: FuturesUnordered::new(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            sending: None,
             deadline_max: parts.deadline_max,
             idle_timeout: parts.idle_timeout,
             idle_timer: Box::pin(sleep_until(now + parts.idle_timeout)),
@@ -162,6 +177,9 @@ impl<S: Service> Connection<S> {
             progress |= self.poll_handlers(cx);
             progress |= self.poll_write(cx)?;
             let flushed = self.channel.poll_flush_unpin(cx)?;
+            if flushed.is_ready() {
+                self.sending = None;
+            }
             if !progress {
                 ready!(flushed);
                 return self.poll_end(cx);
@@ -212,20 +230,26 @@ impl<S: Service> Connection<S> {
     fn begin(&mut self, tracked: TrackedRequest<S::Request>) {
         let TrackedRequest { mut request, abort_registration, .. } = tracked;
         shorten(&mut request.context, self.deadline_max);
-        match self.admission.admit(self.share.as_ref(), Cost::of(&request.message)) {
-            Ok(permit) => {
+        let started = Instant::now();
+        let admitted = self.service.meter(&request.message, started.into_std()).and_then(|meter| {
+            let permit = self.admission.admit(self.share.as_ref(), Cost::of(&request.message))?;
+            Ok(Admitted { started, permit, meter })
+        });
+        match admitted {
+            Ok(admitted) => {
                 let (service, observer) = (self.service.clone(), self.observer.clone());
-                let handler = handle(service, request, abort_registration, permit, observer);
+                let handler = handle(service, request, abort_registration, admitted, observer);
                 self.handlers.push(Box::pin(handler));
             }
             Err(refused) => {
                 let (method, number) = (request.message.method(), request.message.method_number());
-                let message = ResponseOf::<S>::refusal(number, refused.into());
+                let message = ResponseOf::<S>::refusal(number, refused);
                 let outcome = outcome::<S>(&message);
                 let requests = request.message.requests();
                 self.observer.completed(method.name, outcome, requests, Duration::ZERO);
                 let (id, message) = (request.id, Some(message));
-                self.waiting.push_back(Finished { id, reads: 0, message, bytes: 0, permit: None });
+                let (permit, meter) = (None, None);
+                self.waiting.push_back(Finished { id, reads: 0, message, bytes: 0, permit, meter });
             }
         }
     }
@@ -260,6 +284,7 @@ impl<S: Service> Connection<S> {
                 Pin::new(&mut self.channel).start_send(response)?;
             }
             drop(finished.permit);
+            self.sending = finished.meter;
             progress = true;
         }
         Ok(progress)
@@ -275,11 +300,10 @@ async fn handle<S: Service>(
     service: S,
     request: Request<S::Request>,
     abort: AbortRegistration,
-    mut permit: Permit,
+    mut admitted: Admitted,
     observer: Arc<dyn RequestObserver>,
 ) -> Finished<S> {
     let Request { context, id, message: request } = request;
-    let started = Instant::now();
     let (method, number, requests) =
         (request.method(), request.method_number(), request.requests());
     let refusal = |error| ResponseOf::<S>::refusal(number, error);
@@ -300,14 +324,29 @@ async fn handle<S: Service>(
             Err(_elapsed) => refusal(method.overdue()),
         }
     });
-    let message = Abortable::new(answered, abort).await.ok();
+    let answered = pin!(Abortable::new(answered, abort));
+    let message = match &mut admitted.meter {
+        Some(meter) => meter.measure(answered).await.ok(),
+        None => answered.await.ok(),
+    };
+    let (Admitted { started, mut permit, mut meter }, ended) = (admitted, Instant::now());
     let outcome = message.as_ref().map_or("cancelled", outcome::<S>);
-    let took = started.elapsed();
+    let took = ended - started;
     let refusals = message.iter().flatten().flat_map(ServiceResponse::refusals);
     let refused = refusals.map(|refusal| observer.completed(method.name, refusal, 1, took)).count();
     observer.completed(method.name, outcome, requests.saturating_sub(refused), took);
-    let bytes = message.iter().flatten().map(ServiceResponse::bytes).sum();
+    let bytes: usize = message.iter().flatten().map(ServiceResponse::bytes).sum();
     permit.correct(bytes);
+    if let Some(meter) = &mut meter {
+        meter.advance(ended.into_std());
+        if let Some(Ok(response)) = &message {
+            S::count(meter, response, bytes);
+        }
+    }
+    let meter = meter.filter(|_| bytes >= LARGE_RESPONSE_BYTES).map(|mut meter| {
+        meter.begin_sending();
+        Box::new(meter)
+    });
     let reads = if method.effect == Effect::Reads { requests } else { 0 };
-    Finished { id, reads, message, bytes, permit: Some(permit) }
+    Finished { id, reads, message, bytes, permit: Some(permit), meter }
 }

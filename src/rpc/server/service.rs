@@ -2,12 +2,15 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use tarpc::ServerError;
 use tarpc::context::Context;
 
 use crate::rpc::message::ServiceRequest;
 use crate::rpc::transport::{FrameLimits, Guard, Hello, Identity, Refusal, SessionUser};
+use crate::service::Meter;
+use crate::types::RequestError;
 
 /// The response to a request of `S`.
 pub type ResponseOf<S> = <<S as Service>::Request as ServiceRequest>::Response;
@@ -21,6 +24,21 @@ pub trait Service: Clone + Send + Sync + 'static {
     fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
         std::future::pending()
     }
+
+    /// Begins to account for a client's request that arrived at `now`.
+    ///
+    /// # Errors
+    /// A limit refuses the request.
+    fn meter(
+        &self,
+        _request: &Self::Request,
+        _now: Instant,
+    ) -> Result<Option<Meter>, RequestError> {
+        Ok(None)
+    }
+
+    /// Accounts for a response of about `bytes`.
+    fn count(_meter: &mut Meter, _response: &ResponseOf<Self>, _bytes: usize) {}
 
     /// Executes a request. The future may be dropped at any `await`.
     fn call(

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::service::Service;
 use crate::rpc::api::{StoreRequest, StoreResponse};
 use crate::rpc::transport::{SessionUser, remaining};
-use crate::service::{Backend, Session, Watcher};
+use crate::service::{Backend, Meter, Session, Watcher};
+use crate::types::RequestError;
 
 /// The calls of one connection.
 #[derive(Clone)]
@@ -41,8 +42,21 @@ impl Service for StoreService {
         self.session.revoked()
     }
 
+    fn meter(
+        &self,
+        request: &StoreRequest,
+        now: std::time::Instant,
+    ) -> Result<Option<Meter>, RequestError> {
+        self.session.meter_call(request, now)
+    }
+
+    fn count(meter: &mut Meter, response: &StoreResponse, bytes: usize) {
+        meter.count_reply(response, bytes);
+    }
+
     /// The returned future is as large as the largest call, and it is moved into the connection's
     /// set of handlers. Calls with large futures are therefore boxed, to keep reads cheap.
+    #[expect(clippy::too_many_lines, reason = "a table with one arm for each call")]
     async fn call(
         self,
         context: Context,
@@ -106,6 +120,10 @@ impl Service for StoreService {
             Call::ForeignBackups {} => Reply::ForeignBackups(session.foreign_backups()),
             Call::Import { request_id, request } => {
                 Reply::Import(Box::pin(session.import(request_id, request, deadline)).await)
+            }
+            Call::Load { request } => Reply::Load(Box::pin(session.load(request)).await),
+            Call::HistorySizes { request } => {
+                Reply::HistorySizes(Box::pin(session.history_sizes(request, deadline)).await)
             }
             Call::Watch { request } => {
                 Reply::Watch(Box::pin(self.watcher.watch(request, deadline)).await)

@@ -6,6 +6,7 @@ use crate::access::Action;
 use crate::access::{KeySpan, RequiredPermission, visit_required_permissions};
 use crate::service::{AuditLog, AuditRecord, Decision};
 use crate::types::etcd_records::EtcdChange;
+use crate::types::load::LoadRequest;
 use crate::types::{AccessOperation, AccessRequest, ClusterRequest, Operation, RequestError};
 
 /// The maximum number of permissions listed in one line. A transaction may require hundreds.
@@ -88,6 +89,9 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
         Action::Access(AccessRequest::WhoAmI) => "whoami",
         Action::Snapshot => "snapshot",
         Action::ReadAudit => "audit_read",
+        Action::Load(LoadRequest::Report) => "load_read",
+        Action::Load(LoadRequest::Throttle(_)) => "throttle",
+        Action::Load(LoadRequest::Lift { .. }) => "throttle_lift",
         Action::Defragment => "defragment",
         Action::Status => "status",
         Action::Members => "member_list",
@@ -175,12 +179,23 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
             if *is_on { "on" } else { "off" }.to_owned()
         }
         Action::Operation(_) | Action::Range(_) | Action::ReadTxn(_) => keys(action),
+        Action::Load(LoadRequest::Lift { client }) => word(client),
+        Action::Load(LoadRequest::Throttle(it)) => format!(
+            "{} prefix=\"{}\" requests_per_second={} bytes_per_second={} disconnect={} duration_ms={}",
+            word(&it.client),
+            it.prefix.escape_ascii(),
+            it.requests_per_second,
+            it.bytes_per_second,
+            it.disconnect,
+            it.duration_ms,
+        ),
         Action::Access(AccessRequest::WhoAmI)
         | Action::Import
         | Action::SetAuthEnabled(_)
         | Action::InitializeStore
         | Action::Snapshot
         | Action::ReadAudit
+        | Action::Load(LoadRequest::Report)
         | Action::Defragment
         | Action::Status
         | Action::Members

@@ -43,6 +43,7 @@ use crate::actors::AuthView;
 use crate::actors::watch::{ReadyWatches, Watch, WatchHub};
 use crate::machine;
 use crate::rpc::api::{WatchRequest, WatchResponse};
+use crate::rpc::sizes::WireSize;
 use crate::types::{
     CreateWatch, KeyRange, RangeRequest, Refusal, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
@@ -200,6 +201,9 @@ impl Watcher {
         is_confirmed: &AtomicBool,
         deadline: Instant,
     ) -> Result<Vec<WatchUpdate>, RequestError> {
+        if !create.is_empty() {
+            self.session.check_may_watch()?;
+        }
         let may_watch = |create: &CreateWatch| {
             self.session.may(Action::Range(&RangeRequest::new(create.range.clone())))
         };
@@ -234,6 +238,7 @@ impl Watcher {
             Err(reason) => WatchUpdate::Ended { id, reason },
             Ok(watch) => {
                 watch.compacted_at_start.store(compacted, Ordering::Relaxed);
+                self.session.count_watch(&watch.range, true);
                 watches.by_id.insert(id, watch);
                 WatchUpdate::Created { id, revision }
             }
@@ -288,6 +293,7 @@ impl Watcher {
         let watch = watches.by_id.remove(&id);
         if let Some(watch) = &watch {
             self.backend().watches.remove(watch);
+            self.session.count_watch(&watch.range, false);
             if let Some(whole) = &mut watches.whole {
                 whole.forget(watch);
             }
@@ -327,6 +333,9 @@ impl Watcher {
         let (hub, mut is_late) = (&self.backend().watches, false);
         loop {
             let mut watches = self.watches.lock().await;
+            if !watches.by_id.is_empty() {
+                self.session.check_may_watch()?;
+            }
             if auth_views.has_changed().unwrap_or(false) {
                 auth_views.mark_unchanged();
                 let updates = self.end_unauthorized(&mut watches);
@@ -447,8 +456,24 @@ impl Watcher {
             // The turn may have ended without an update.
             self.ready.notify.notify_one();
         }
+        self.count_events(&updates, turn_ends - TURN_MAX);
         watches.is_broken = false;
         Ok(updates)
+    }
+
+    fn count_events(&self, updates: &[Delivery], now: Instant) {
+        for Delivery { update, also_to } in updates {
+            if let WatchUpdate::Events { events, .. } = update
+                && let Some(first) = events.first()
+            {
+                let bytes: usize = events.iter().map(WireSize::wire_bytes).sum();
+                self.session.count_events(
+                    &first.kv.key,
+                    bytes * (1 + also_to.len()),
+                    now.into_std(),
+                );
+            }
+        }
     }
 
     /// Advances a watch by a bounded step, if its caller may read its keys. History is read up to
@@ -479,6 +504,7 @@ impl Drop for Watcher {
     fn drop(&mut self) {
         for watch in self.watches.get_mut().by_id.values() {
             self.session.backend.watches.remove(watch);
+            self.session.count_watch(&watch.range, false);
         }
     }
 }

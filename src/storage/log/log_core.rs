@@ -21,6 +21,7 @@ use super::rebuild;
 use super::recovered::{LostRecord, Recovered};
 use super::segments::Segments;
 use super::tail::{self, Tail};
+use super::timeline::Timeline;
 use super::write::{Outcome, Pending, QueuedWrite, Waiter, Write};
 use crate::clock;
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
@@ -96,6 +97,7 @@ pub(super) struct LockedState {
     pending_since: Option<Instant>,
     /// The entries in memory.
     pub(super) tail: Tail,
+    pub(super) timeline: Timeline,
     committed_unsaved: bool,
     queue: Vec<QueuedWrite>,
     /// The sequence numbers of the last write that was queued, and of the last durable one.
@@ -135,6 +137,7 @@ impl LogCore {
             write_time: Duration::ZERO,
             pending_since: None,
             tail: Tail::default(),
+            timeline: Timeline::default(),
             committed_unsaved: false,
             queue: Vec::new(),
             sequence: 0,
@@ -170,6 +173,9 @@ impl LogCore {
         state.check_consecutive(&entries)?;
         if let (None, Some(first)) = (state.last, entries.first()) {
             state.first_index = first.log_id.index;
+        }
+        if let Some(last) = entries.last() {
+            state.timeline.appended.reach(last.log_id.index, clock::monotonic());
         }
         // A large append is split into several writes, of which the last has the callback.
         let (mut piece, mut bytes) = (Vec::with_capacity(entries.len()), 0);
@@ -221,6 +227,7 @@ impl LogCore {
         let mut state = self.lock();
         state.check_open()?;
         state.committed = Some(committed);
+        state.timeline.committed.reach(committed.index, clock::monotonic());
         state.committed_unsaved = true;
         state.truncatable_from = state.truncatable_from.max(committed.index + 1);
         Ok(())
@@ -235,6 +242,7 @@ impl LogCore {
     ) -> Result<Option<Pending>, StorageError> {
         let mut state = self.lock();
         state.check_open()?;
+        state.timeline.clear();
         // Purged entries cannot be truncated.
         let keep = match (keep, state.purged) {
             (Some(keep), Some(purged)) if keep.index <= purged.index => Some(purged),
@@ -321,6 +329,9 @@ impl LogCore {
         let mut state = self.lock();
         state.durable_sequence += batch.tasks.len() as u64;
         assert_eq!(state.durable_sequence, batch.sequence, "writes become durable in their order");
+        if let Some(last) = &batch.last {
+            state.timeline.synced.reach(last.index, clock::monotonic());
+        }
         // The estimate rises immediately and falls gradually.
         state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
         state.pending_since = (!state.queue.is_empty()).then(clock::monotonic);

@@ -60,6 +60,7 @@ mod segments;
 mod stats;
 mod store;
 mod tail;
+mod timeline;
 mod vote;
 mod write;
 mod writer;

@@ -61,6 +61,11 @@ impl LogStore {
         LogReader::new(self.running.clone())
     }
 
+    /// Returns when a recent entry was appended, synced and committed.
+    pub(crate) fn passage(&self, index: u64) -> Option<crate::telemetry::Passage> {
+        self.running.core.lock().timeline.passage(index)
+    }
+
     /// Returns the current statistics.
     pub fn stats(&self) -> Result<LogStats, StorageError> {
         stats::collect(&self.running.core)

@@ -21,10 +21,12 @@ use super::Writes;
 use super::batches::{Leader, Queued, batches, may_batch};
 use super::large_writes::Attempt;
 use super::propose::{late, unknown};
+use crate::clock;
 use crate::rpc::peer::{
     AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, Lane, PeerCallError, PeerConnection,
 };
 use crate::runtime::with_deadline;
+use crate::telemetry::{Marks, Stage};
 use crate::types::{NodeId, RequestError};
 
 /// How long the response to a forwarded write waits for this node to apply the write too. A node
@@ -43,6 +45,8 @@ impl Writes {
         deadline: Instant,
     ) -> Attempt {
         let _awaits = self.replication.await_commits();
+        let sent = clock::monotonic();
+        Marks::set(|marks| marks.stage = Stage::Forwarded { sent, answered: None });
         let attempt = match may_batch(write)
             .then(|| self.forwards.push_write(&leader, write, deadline))
             .flatten()
@@ -55,6 +59,8 @@ impl Writes {
             None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),
         };
         if let Attempt::Done(Ok(applied)) = &attempt {
+            let answered = Some(clock::monotonic());
+            Marks::set(|marks| marks.stage = Stage::Forwarded { sent, answered });
             self.follow(applied.index, deadline).await;
         }
         attempt

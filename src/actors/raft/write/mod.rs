@@ -36,7 +36,7 @@ use super::engine::Engine;
 use super::members::RaftMembers;
 use super::replication::Replication;
 use crate::runtime::Tasks;
-use crate::telemetry::SlowLog;
+use crate::telemetry::{Passage, SlowLog};
 
 /// The writes that pass through this node.
 pub struct Writes {
@@ -93,6 +93,11 @@ impl Writes {
     /// Returns the log of slow requests.
     pub fn slow_log(&self) -> &SlowLog {
         &self.slow
+    }
+
+    /// Returns when a recent entry was appended, synced and committed on this node.
+    pub(crate) fn passage(&self, index: u64) -> Option<Passage> {
+        self.engine.log().passage(index)
     }
 
     /// Rejects further writes, and fails the queued ones because consensus has stopped.

@@ -28,7 +28,7 @@ use crate::consensus::{EncodedCommands, OutcomeCallback, TypeConfig};
 use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::runtime::with_deadline;
-use crate::telemetry::SlowPart;
+use crate::telemetry::{Marks, SlowPart, Stage, Times};
 use crate::types::command::stamp;
 use crate::types::entry_commands::join_commands;
 use crate::types::{LogCommand, LogOperation, Operation, OperationResponse, Refusal, RequestError};
@@ -194,14 +194,30 @@ impl Writes {
         };
         let written = committed(outcome, pending);
         let began = clock::monotonic();
+        let is_own_client = Marks::set(|marks| marks.stage = Stage::Proposed(began));
         let attempt = match self.large_writes.begin(write, written) {
             Ok(outcome) => attempted(outcome, deadline).await,
             Err(written) => with_deadline(deadline, pin!(written)).await.unwrap_or_else(late),
         };
+        let index = match &attempt {
+            Attempt::Done(Ok(applied)) => Some(applied.index),
+            _ => None,
+        };
+        if let Some(index) = index {
+            Marks::set(|marks| marks.stage = Stage::Applied(index));
+        }
         if let Some(took) = self.slow.is_slow(began) {
             let (name, trace) = ("commit and apply", write.request_id);
             let part = SlowPart { name, trace, is_root: false, took };
-            self.slow.write(part, format_args!("bytes={bytes}"));
+            let mut times = Times::default();
+            if let Some(passage) = index.and_then(|index| self.passage(index)) {
+                times.add_passage(began, passage, began + took);
+            }
+            // A request of this node's own client has its own line.
+            match is_own_client {
+                true => self.slow.export(part, format_args!("bytes={bytes}{times}")),
+                false => self.slow.write(part, format_args!("bytes={bytes}{times}")),
+            }
         }
         attempt
     }

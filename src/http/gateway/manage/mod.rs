@@ -8,6 +8,7 @@ mod access;
 mod audit;
 mod cluster;
 mod leases;
+mod load;
 mod parameters;
 mod tree;
 
@@ -15,6 +16,7 @@ pub(super) use access::{access_keys, change_access, create_access_key, roles, us
 pub(super) use audit::audit;
 pub(super) use cluster::{archive, change_member, joins, nodes, rates};
 pub(super) use leases::leases;
+pub(super) use load::{change_throttle, load};
 pub(super) use tree::tree;
 
 use super::problem::Problem;

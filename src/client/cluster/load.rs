@@ -1,0 +1,51 @@
+//! The calls about load. A node before release 0.6 would close the connection at any of them.
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::Cluster;
+use crate::client::connection::Store;
+use crate::client::error::Error;
+use crate::types::load::{HistoryPage, HistoryRequest, LoadRequest, MemberLoad, knows_load};
+
+impl Cluster {
+    /// Returns the position of an endpoint that knows the calls, or `None` if all that respond are
+    /// too old.
+    pub(crate) async fn load_endpoint(&self) -> Result<Option<usize>, Error> {
+        let inner = &self.client.inner;
+        let query = |endpoint: usize| async move { (endpoint, inner.status_of(endpoint).await) };
+        let mut statuses: FuturesUnordered<_> = (0..inner.pool.len()).map(query).collect();
+        let (mut has_response, mut failure) = (false, None);
+        while let Some((endpoint, status)) = statuses.next().await {
+            match status {
+                Ok(status) if knows_load(&status) => return Ok(Some(endpoint)),
+                Ok(_) => has_response = true,
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.filter(|_| !has_response).map_or(Ok(None), Err)
+    }
+
+    /// Has every member execute a request, through an endpoint that knows the call.
+    pub(crate) async fn load(
+        &self,
+        endpoint: usize,
+        request: LoadRequest,
+    ) -> Result<Vec<MemberLoad>, Error> {
+        let inner = &self.client.inner;
+        let send = |store: Store, context| async move { store.load(context, request).await };
+        inner.send_to(endpoint, inner.timeout, send).await
+    }
+
+    /// Measures one page of the history, on an endpoint that knows the call.
+    pub(crate) async fn history_sizes(
+        &self,
+        endpoint: usize,
+        request: HistoryRequest,
+    ) -> Result<HistoryPage, Error> {
+        let inner = &self.client.inner;
+        let send =
+            |store: Store, context| async move { store.history_sizes(context, request).await };
+        inner.send_to(endpoint, inner.timeout, send).await
+    }
+}

@@ -1,0 +1,170 @@
+//! The load of the whole cluster, summed from the reports of its members.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::Base64;
+use crate::types::NodeId;
+use crate::types::load::{ClientName, Counts, MemberLoad, Phases};
+
+/// The result of `top`, `throttle` and their HTTP routes.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct LoadJson {
+    pub(crate) members: Vec<MemberJson>,
+    pub(crate) total: Rates,
+    /// The busiest is first.
+    pub(crate) clients: Vec<ClientJson>,
+    /// The busiest is first.
+    pub(crate) prefixes: Vec<PrefixJson>,
+    /// The latest is first.
+    pub(crate) slow_requests: Vec<SlowJson>,
+    pub(crate) throttles: Vec<ThrottleJson>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct MemberJson {
+    pub(crate) id: NodeId,
+    pub(crate) name: String,
+    /// Why the member is missing from the report.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Rates {
+    /// The requests from which the rates are computed.
+    pub(crate) requests: u64,
+    pub(crate) requests_per_second: f64,
+    pub(crate) received_bytes_per_second: f64,
+    pub(crate) sent_bytes_per_second: f64,
+    pub(crate) time_ms_per_second: f64,
+    pub(crate) leases_per_second: f64,
+    pub(crate) watches: u64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ClientJson {
+    pub(crate) client: ClientName,
+    pub(crate) load: Rates,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct PrefixJson {
+    pub(crate) prefix: Base64,
+    pub(crate) load: Rates,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct SlowJson {
+    pub(crate) member: String,
+    pub(crate) time_ms: u64,
+    pub(crate) operation: String,
+    pub(crate) client: ClientName,
+    pub(crate) key: Base64,
+    pub(crate) range_end: Base64,
+    pub(crate) count: u64,
+    pub(crate) bytes: u64,
+    pub(crate) took_ms: u64,
+    pub(crate) phases: Phases,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ThrottleJson {
+    pub(crate) client: String,
+    pub(crate) prefix: Base64,
+    pub(crate) requests_per_second: u64,
+    pub(crate) bytes_per_second: u64,
+    pub(crate) disconnect: bool,
+    /// The longest time for which a member will still enforce it.
+    pub(crate) remaining_ms: u64,
+    /// The members that enforce it.
+    pub(crate) members: Vec<String>,
+}
+
+impl LoadJson {
+    pub(crate) fn of(members: Vec<MemberLoad>) -> Self {
+        let mut json = Self::default();
+        let mut clients = BTreeMap::<ClientName, Rates>::new();
+        let mut prefixes = BTreeMap::<bytes::Bytes, Rates>::new();
+        let mut throttles = BTreeMap::new();
+        for MemberLoad { id, name, load } in members {
+            let error = load.as_ref().err().map(ToString::to_string);
+            json.members.push(MemberJson { id, name: name.clone(), error });
+            let Ok(load) = load else { continue };
+            json.total.add(load.total, load.window_ms);
+            for (client, counts) in load.clients {
+                clients.entry(client).or_default().add(counts, load.window_ms);
+            }
+            for (prefix, counts) in load.prefixes {
+                prefixes.entry(prefix).or_default().add(counts, load.window_ms);
+            }
+            json.slow_requests.extend(load.slow.into_iter().map(|it| SlowJson {
+                member: name.clone(),
+                time_ms: it.time_ms,
+                operation: it.operation,
+                client: it.client,
+                key: Base64(it.range.key),
+                range_end: Base64(it.range.range_end),
+                count: it.count,
+                bytes: it.bytes,
+                took_ms: it.took_ms,
+                phases: it.phases,
+            }));
+            for it in load.throttles {
+                let limit = (it.requests_per_second, it.bytes_per_second, it.disconnect);
+                let key = (it.client.clone(), it.prefix.to_vec(), limit);
+                let throttle = throttles.entry(key).or_insert_with(|| ThrottleJson {
+                    client: it.client,
+                    prefix: Base64(it.prefix),
+                    requests_per_second: limit.0,
+                    bytes_per_second: limit.1,
+                    disconnect: limit.2,
+                    remaining_ms: 0,
+                    members: Vec::new(),
+                });
+                throttle.remaining_ms = throttle.remaining_ms.max(it.duration_ms);
+                throttle.members.push(name.clone());
+            }
+        }
+        let total = json.total;
+        json.clients.extend(clients.into_iter().map(|(client, load)| ClientJson { client, load }));
+        json.clients.sort_by(|a, b| b.load.share(&total).total_cmp(&a.load.share(&total)));
+        let row = |(prefix, load)| PrefixJson { prefix: Base64(prefix), load };
+        json.prefixes.extend(prefixes.into_iter().map(row));
+        json.prefixes.sort_by(|a, b| b.load.share(&total).total_cmp(&a.load.share(&total)));
+        json.slow_requests.sort_by_key(|request| Reverse(request.time_ms));
+        json.throttles.extend(throttles.into_values());
+        json
+    }
+
+    /// Returns whether a user name or an address belongs to one of the listed clients.
+    #[cfg(feature = "cli")]
+    pub(crate) fn lists(&self, client: &str) -> bool {
+        let address = client.parse::<std::net::IpAddr>().ok().map(|address| address.to_canonical());
+        self.clients.iter().any(|it| it.client.user == client || Some(it.client.address) == address)
+    }
+}
+
+impl Rates {
+    fn add(&mut self, counts: Counts, window_ms: u64) {
+        let per_second = |count: u64| count as f64 * 1_000.0 / window_ms.max(1_000) as f64;
+        self.requests = self.requests.saturating_add(counts.requests);
+        self.requests_per_second += per_second(counts.requests);
+        self.received_bytes_per_second += per_second(counts.received_bytes);
+        self.sent_bytes_per_second += per_second(counts.sent_bytes);
+        self.time_ms_per_second += per_second(counts.time_us) / 1_000.0;
+        self.leases_per_second += per_second(counts.leases);
+        self.watches = self.watches.saturating_add(counts.watches);
+    }
+
+    /// Returns the sum of its shares of the columns, so that whoever dominates one ranks high.
+    fn share(&self, total: &Self) -> f64 {
+        let of = |part: f64, whole: f64| part / whole.max(1.0);
+        of(self.requests_per_second, total.requests_per_second)
+            + of(self.received_bytes_per_second, total.received_bytes_per_second)
+            + of(self.sent_bytes_per_second, total.sent_bytes_per_second)
+            + of(self.time_ms_per_second, total.time_ms_per_second)
+            + of(self.watches as f64, total.watches as f64)
+    }
+}

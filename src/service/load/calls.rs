@@ -1,0 +1,72 @@
+//! What sessions and watchers do with the load of the node and of the cluster.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Instant;
+
+use super::client::ClientKey;
+use super::prefix::prefix_of;
+use super::throttles::Sender;
+use crate::access::Action;
+use crate::clock;
+use crate::service::authorization::CallerIdentity;
+use crate::service::session::Session;
+use crate::types::load::{Counts, LoadRequest, MemberLoad};
+use crate::types::{KeyRange, RequestError};
+
+/// The reason that a disconnected client is given.
+pub(super) const DISCONNECTED: &str =
+    "an administrator has disconnected this client for a time; 'chainfire throttle' shows how long";
+
+impl CallerIdentity {
+    pub(super) fn sender(&self) -> Sender<'_> {
+        let unknown = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+        Sender {
+            user: &self.caller.user,
+            address: self.caller.peer.map_or(unknown, |peer| peer.ip().to_canonical()),
+            principal: self.access_key_id().map(|_| self.principal().0.as_str()),
+        }
+    }
+
+    pub(super) fn key(&self) -> ClientKey {
+        let sender = self.sender();
+        ClientKey::new(sender.user, sender.address, &self.agent)
+    }
+}
+
+impl Session {
+    /// Has every member execute a request. It needs no quorum.
+    pub(crate) async fn load(&self, request: LoadRequest) -> Result<Vec<MemberLoad>, RequestError> {
+        request.validate().map_err(|error| RequestError::Invalid { reason: error.to_string() })?;
+        let permit = self.permit(None, Action::Load(&request))?;
+        // The record is written now, because it must not depend on the other members.
+        let own = self.backend.load.execute(&request);
+        permit.settle(&own, |_| 0);
+        Ok(self.backend.members.load_of_each(&request, own?).await)
+    }
+
+    /// Fails if the caller is disconnected. Clients resume their watches after this error.
+    pub(in crate::service) fn check_may_watch(&self) -> Result<(), RequestError> {
+        match self.backend.load.throttles.is_disconnected(self.identity.sender()) {
+            true => Err(RequestError::Unavailable { reason: DISCONNECTED.to_owned() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Counts a watch that was opened, which is also a request, or closed.
+    pub(in crate::service) fn count_watch(&self, range: &KeyRange, is_open: bool) {
+        let (ledger, client) = (&self.backend.load.ledger, self.identity.key());
+        let prefix = prefix_of(&range.key);
+        ledger.count_watch(&client, prefix, is_open);
+        if is_open {
+            let counts = Counts { requests: 1, ..Counts::default() };
+            ledger.record(clock::monotonic(), &client, counts, [(prefix, counts)]);
+        }
+    }
+
+    /// Counts watch events under the prefix of the first one's key.
+    pub(in crate::service) fn count_events(&self, key: &[u8], bytes: usize, now: Instant) {
+        let counts = Counts { sent_bytes: bytes as u64, ..Counts::default() };
+        let ledger = &self.backend.load.ledger;
+        ledger.record(now, &self.identity.key(), counts, [(prefix_of(key), counts)]);
+    }
+}
