@@ -9,7 +9,6 @@ pub enum InputError {
     #[error("expected a number and a unit, such as 500ms, 2.5s, 1m30s or 7d")]
     Duration,
     #[error("expected a size, such as 4096, 512KiB or 8GiB")]
-    #[cfg(feature = "server")]
     Size,
 }
 
@@ -20,7 +19,6 @@ pub fn duration(text: &str) -> Result<Duration, InputError> {
 }
 
 /// Parses a number of bytes: `4096`, `8GiB` (powers of 1,024) or `1.5 MB` (powers of 1,000).
-#[cfg(feature = "server")]
 pub fn size(text: &str) -> Result<u64, InputError> {
     match text.trim().parse() {
         // The parser saturates.

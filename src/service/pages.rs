@@ -107,13 +107,11 @@ impl Pages {
         if self.pin.is_none() {
             return self.step(request.clone()).await;
         }
-        let begun = Instant::now();
+        let (begun, within) = (Instant::now(), self.within);
         loop {
             let page = NextPage(request.clone());
             match Box::pin(self.step(page)).await {
-                Err(RequestError::Overloaded { retry_after_ms })
-                    if begun.elapsed() < self.within =>
-                {
+                Err(RequestError::Overloaded { retry_after_ms }) if begun.elapsed() < within => {
                     sleep(Duration::from_millis(retry_after_ms)).await;
                 }
                 page => return page,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::load;
-use crate::client::{Client, Error};
+use crate::client::{Client, Error, Failure};
 use crate::json::LoadJson;
 use crate::types::load::LoadRequest;
 use crate::types::{Member, MemberRole, NodeStatus, RateSample};
@@ -99,8 +99,10 @@ impl<'a> Poller<'a> {
         };
         let (statuses, rates, load) =
             tokio::join!(cluster.status_of_each(), cluster.rates_of_each(), load);
-        self.may_see_load &=
-            !matches!(load, Some(Err(CommandError::Client(Error::PermissionDenied { .. }))));
+        self.may_see_load &= !matches!(
+            load,
+            Some(Err(CommandError::Client(Error::Failed(Failure::PermissionDenied { .. }))))
+        );
         let nodes = members.into_iter().map(|member| {
             let at = statuses.iter().position(|(address, _)| *address == member.client_addr);
             let status = at.and_then(|at| statuses[at].1.as_ref().ok()).cloned();

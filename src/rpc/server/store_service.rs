@@ -56,7 +56,6 @@ impl Service for StoreService {
 
     /// The returned future is as large as the largest call, and it is moved into the connection's
     /// set of handlers. Calls with large futures are therefore boxed, to keep reads cheap.
-    #[expect(clippy::too_many_lines, reason = "a table with one arm for each call")]
     async fn call(
         self,
         context: Context,
