@@ -8,6 +8,7 @@ from tests.kubernetes.steps import (
     monitoring,
     moving,
     startup,
+    throttling,
     tutorial,
 )
 
@@ -38,6 +39,7 @@ STEPS = {
         faults.restore,
         load.crds,
         load.secrets,
+        throttling.throttle,
         membership.grow,
         membership.partition,
         monitoring.gauges,
