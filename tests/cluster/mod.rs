@@ -42,6 +42,7 @@ mod kubernetes_objects;
 mod lagging_follower;
 mod large_deletes_and_quota;
 mod leases;
+mod load;
 mod locks;
 mod log_limit;
 mod logging;

@@ -9,6 +9,7 @@ from tests.kubernetes.steps import (
     monitoring,
     moving,
     startup,
+    throttling,
     tutorial,
 )
 
@@ -40,6 +41,7 @@ STEPS = {
         faults.restore,
         load.crds,
         load.secrets,
+        throttling.throttle,
         membership.grow,
         membership.partition,
         monitoring.gauges,
