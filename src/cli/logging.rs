@@ -75,7 +75,7 @@ pub enum LoggingError {
 }
 
 /// The filter of a running process.
-pub struct LogFilter(Box<dyn Fn(EnvFilter) -> Result<(), reload::Error>>);
+pub struct LogFilter(pub(super) Box<dyn Fn(EnvFilter) -> Result<(), reload::Error>>);
 
 impl LogFilter {
     /// Replaces the filter. `filter` is as for [`init`].

@@ -53,6 +53,8 @@ mod peer_url;
 mod point_in_time;
 mod presign;
 mod put;
+#[cfg(feature = "server")]
+mod reload;
 mod rollback;
 mod scan;
 mod search;

@@ -9,7 +9,10 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::logging::{self, FILTER_VARIABLE, LogFormat};
-use crate::config::{ConfigOverrides, InitialCluster, ListenEtcd, ListenMetrics, NodeConfig};
+use super::reload;
+use crate::config::{
+    ConfigError, ConfigOverrides, InitialCluster, ListenEtcd, ListenMetrics, NodeConfig,
+};
 use crate::{input, node};
 
 /// The exit code for an invalid configuration.
@@ -80,6 +83,9 @@ pub(super) struct ServeArguments {
     /// Serve serializable reads however long the node has had no leader [default: for one minute]
     #[arg(long)]
     stale_reads: bool,
+    /// Check the settings and the files that they name, and exit; safe while the node runs
+    #[arg(long)]
+    check: bool,
     /// Format of the log on standard error
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     log_format: LogFormat,
@@ -88,27 +94,36 @@ pub(super) struct ServeArguments {
 /// Runs the node. The exit code gives the reason why it stopped.
 pub(super) fn run(arguments: ServeArguments) -> ExitCode {
     let (file, log_format) = (arguments.config.clone(), arguments.log_format);
+    let only_checks = arguments.check;
     let overrides = ConfigOverrides::from(arguments);
-    let config = match NodeConfig::load(file.as_deref(), overrides.clone()) {
+    let load = || -> Result<NodeConfig, ConfigError> {
+        let mut config = NodeConfig::load(file.as_deref(), overrides.clone())?;
+        config.log = std::env::var(FILTER_VARIABLE).ok().or(config.log);
+        Ok(config)
+    };
+    let config = match load() {
         Ok(config) => config,
         Err(error) => return usage_error(&error.to_string()),
     };
-    let from_environment = std::env::var(FILTER_VARIABLE).ok();
-    let log = match logging::init(from_environment.as_deref().or(config.log.as_deref()), log_format)
-    {
-        Ok(log) => log,
-        Err(error) => return usage_error(&error.to_string()),
-    };
-    let reload = move || {
-        let config = NodeConfig::load(file.as_deref(), overrides.clone());
-        let config = config.map_err(|error| error.to_string())?;
-        let filter = from_environment.as_deref().or(config.log.as_deref());
-        log.replace(filter).map_err(|error| error.to_string())
-    };
-    node::run(config, || match reload() {
-        Ok(()) => tracing::info!("reloaded the log filter"),
-        Err(error) => tracing::warn!(%error, "cannot reload the log filter"),
-    })
+    if only_checks {
+        return check(&config);
+    }
+    match logging::init(config.log.as_deref(), log_format) {
+        Ok(log) => reload::run_node(config, &log, load),
+        Err(error) => usage_error(&error.to_string()),
+    }
+}
+
+/// `serve --check`. The exit code is the result, even if it cannot be printed.
+fn check(config: &NodeConfig) -> ExitCode {
+    if let Err(error) = reload::check(config) {
+        return usage_error(&error.to_string());
+    }
+    for warning in node::backup_warnings(config) {
+        let _ = writeln!(std::io::stderr().lock(), "chainfire: warning: {warning}");
+    }
+    let _ = writeln!(std::io::stdout().lock(), "the settings are valid");
+    ExitCode::SUCCESS
 }
 
 impl From<ServeArguments> for ConfigOverrides {

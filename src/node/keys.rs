@@ -22,7 +22,7 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
         );
         return Ok(None);
     }
-    let exposed = if config.etcd_mode.is_some() { IfExposed::Warn } else { IfExposed::Refuse };
+    let exposed = if_exposed(config);
     if let Some(path) = &config.auth.cluster_key {
         return Ok(Some(ClusterKey::load_as(path, exposed)?));
     }
@@ -56,6 +56,11 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
          (--credentials)"
     );
     Ok(Some(key))
+}
+
+/// Returns how to treat a key file that other users can read.
+pub(super) fn if_exposed(config: &NodeConfig) -> IfExposed {
+    if config.etcd_mode.is_some() { IfExposed::Warn } else { IfExposed::Refuse }
 }
 
 /// Returns the credentials of the user root from the data directory, or else derives them from the

@@ -24,6 +24,8 @@
 
 mod auth_revision;
 mod bootstrap;
+#[cfg(feature = "cli")]
+mod check;
 mod claims;
 mod counters;
 mod discovery;
@@ -49,6 +51,7 @@ mod process;
 mod registry;
 mod restore;
 mod run;
+mod service_manager;
 mod shared_key;
 mod start;
 mod storage;
@@ -59,6 +62,8 @@ pub mod takeover;
 mod tests;
 mod tls;
 
+#[cfg(feature = "cli")]
+pub(crate) use check::{backup_warnings, check_files};
 pub use error::{HealError, JoinError, StartError};
 pub use handle::Node;
 #[cfg(all(feature = "cli", feature = "archive"))]
@@ -70,6 +75,10 @@ pub use restore::{
 #[cfg(feature = "cli")]
 pub(crate) use restore::{new_cluster_from, new_member_from};
 pub use run::run;
+#[cfg(feature = "cli")]
+pub(crate) use run::run_with;
+#[cfg(feature = "cli")]
+pub(crate) use service_manager::report_status;
 
 #[doc(inline)]
 pub use crate::actors::ExitReason;

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::ExitCode;
 use std::thread::available_parallelism;
 
@@ -11,9 +10,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::StartError;
 use super::handle::Node;
-use super::{discovery, etcd_phrases, process};
+use super::{discovery, etcd_phrases, process, service_manager};
 use crate::actors::ExitReason;
-use crate::config::NodeConfig;
+use crate::config::{InitialCluster, NodeConfig};
 
 /// The variable by which every program on tokio gets its number of worker threads.
 const WORKER_THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
@@ -24,6 +23,11 @@ const WORKER_THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// node that fails or cannot start prints the reason in one line to standard error. On SIGHUP, it
 /// reloads its certificates and calls `on_hangup`.
 pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
+    run_with(config, |_| on_hangup())
+}
+
+/// Like [`run`], but `on_hangup` receives the node.
+pub(crate) fn run_with(config: NodeConfig, mut on_hangup: impl FnMut(&Node)) -> ExitCode {
     let workers = worker_threads(&config);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = match runtime.worker_threads(workers).enable_all().build() {
@@ -40,7 +44,7 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
     let rejoins = discovery::is_automatic(&config).then(|| config.data_dir.clone());
     let is_etcd = config.etcd_mode.is_some();
     runtime.block_on(async {
-        let ended = run_until_exit(config, &on_hangup).await;
+        let ended = run_until_exit(config, &mut on_hangup).await;
         let code = ended.as_ref().map_or_else(StartError::code, ExitReason::code);
         if let Some(data_dir) = rejoins.filter(|_| code == ExitReason::Removed.code()) {
             discovery::move_aside(data_dir).await;
@@ -81,16 +85,17 @@ fn worker_threads(config: &NodeConfig) -> usize {
 
 async fn run_until_exit(
     config: NodeConfig,
-    on_hangup: &impl Fn(),
+    on_hangup: &mut impl FnMut(&Node),
 ) -> Result<ExitReason, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Runtime)?;
     let has_etcd_peers = etcd_phrases::has_peers(&config);
+    let initial = config.initial_cluster.clone();
     let node = tokio::select! {
-        node = Node::start(config) => node?,
+        node = service_manager::start(config) => node?,
         () = signals.stop.received() => return Ok(ExitReason::Requested),
     };
     let reason = tokio::select! {
-        never = announce_when_ready(&node, has_etcd_peers) => match never {},
+        never = announce_when_ready(&node, initial.as_ref(), has_etcd_peers) => match never {},
         never = reload_on_hangup(&node, &mut signals.hangup, on_hangup) => match never {},
         reason = node.failed() => reason,
         () = signals.stop.received() => ExitReason::Requested,
@@ -132,26 +137,38 @@ impl StopSignals {
 }
 
 /// Prints the `ready` line, once per process.
-async fn announce_when_ready(node: &Node, has_etcd_peers: bool) -> Infallible {
+async fn announce_when_ready(
+    node: &Node,
+    initial: Option<&InitialCluster>,
+    has_etcd_peers: bool,
+) -> Infallible {
+    let ready = tokio::select! {
+        ready = node.ready() => ready,
+        never = Box::pin(service_manager::report_delays(node, initial)) => match never {},
+    };
     // `failed` returns the same failure to the caller.
-    if node.ready().await.is_ok() {
+    if ready.is_ok() {
         announce(node);
         if has_etcd_peers {
             etcd_phrases::log_membership();
         }
         // Programs that launch etcd wait for this exact message.
         tracing::info!("ready to serve client requests");
-        notify_systemd();
+        service_manager::report_started("serving");
     }
     std::future::pending().await
 }
 
 /// Reloads any certificates on each SIGHUP. The signal never stops a node, because an operator may
 /// send it to all services on a machine.
-async fn reload_on_hangup(node: &Node, hangup: &mut Signal, on_hangup: &impl Fn()) -> Infallible {
+async fn reload_on_hangup(
+    node: &Node,
+    hangup: &mut Signal,
+    on_hangup: &mut impl FnMut(&Node),
+) -> Infallible {
     while hangup.recv().await.is_some() {
         node.reload_certificates();
-        on_hangup();
+        on_hangup(node);
     }
     std::future::pending().await
 }
@@ -172,21 +189,6 @@ fn announce(node: &Node) {
         node.http_addr(),
     );
     let _ = out.flush();
-}
-
-/// Reports readiness to a service manager that waits for it, as etcd's units do (`Type=notify`).
-pub(super) fn notify_systemd() {
-    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    let address = match path.as_encoded_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
-        _ => SocketAddr::from_pathname(&path),
-    };
-    if let Err(error) =
-        address.and_then(|to| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &to))
-    {
-        tracing::warn!(%error, "cannot report readiness to NOTIFY_SOCKET");
-    }
 }
 
 fn cannot_start(error: &StartError) -> ExitCode {

@@ -1,4 +1,4 @@
-//! Certificate reloads in a node that runs as a separate process.
+//! Checks and reloads of certificates and settings, in a node that runs as a separate process.
 
 use std::fs;
 use std::path::Path;
@@ -57,11 +57,69 @@ async fn sighup_reloads_the_certificates_and_the_node_keeps_running() {
 }
 
 #[test]
+fn a_check_beside_a_running_node_reads_the_files_and_creates_nothing() {
+    let files = tempfile::tempdir().expect("a directory");
+    let authority = Authority::new(files.path(), "ours");
+    let client = Some(section(&authority.issue("node", &["127.0.0.1"]), None));
+    let mut config =
+        config(&files.path().join("data"), TlsConfig { client, ..TlsConfig::default() });
+    [config.listen_client, config.listen_peer, config.listen_http] = free_addresses();
+    let node = start(&config, &files.path().join("node.toml"));
+    let check = |change: fn(&mut NodeConfig), code: i32, saying: &str| {
+        let (mut config, path) = (config.clone(), files.path().join("checked.toml"));
+        change(&mut config);
+        fs::write(&path, toml::to_string(&config).expect("serialisable")).expect("written");
+        let mut command = Command::new(PROGRAM);
+        command.env_remove("CHAINFIRE_LOG").args(["serve", "--check", "--config"]).arg(&path);
+        let output = command.output().expect("it runs");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert!(output.status.code() == Some(code) && text.contains(saying), "{saying}: {text}");
+    };
+
+    check(|_| {}, 0, "the settings are valid");
+    check(|it| it.data_dir.set_file_name("new"), 0, "the settings are valid");
+    assert!(!files.path().join("new").exists());
+    check(|it| it.log = Some("verbose".into()), 2, "invalid log filter");
+    check(|it| it.audit.file = Some("/no/such/audit.log".into()), 2, "audit.file");
+    check(|it| it.tls.client.as_mut().expect("set").key = "/no/tls.key".into(), 2, "/no/tls.key");
+    let missing_key = |it: &mut NodeConfig| {
+        (it.auth.cluster_key, it.auth.insecure_no_auth) = (Some("/no/key.toml".into()), false);
+    };
+    check(missing_key, 2, "/no/key.toml");
+    let missing_command = |it: &mut NodeConfig| {
+        (it.backup.every_seconds, it.backup.directory) = (60, Some(it.data_dir.clone()));
+        it.backup.command = Some("gzip -9".into());
+    };
+    check(missing_command, 0, "backup.command gzip -9 is not an executable file");
+    stop(node);
+}
+
+#[test]
+fn a_reload_reports_its_changes_and_an_invalid_one_changes_nothing() {
+    let files = tempfile::tempdir().expect("a directory");
+    let mut config = config(&files.path().join("data"), TlsConfig::default());
+    let path = files.path().join("node.toml");
+    let mut node = start(&config, &path);
+    (config.log, config.history.keep_s) = (Some("info,h2=off".into()), 77);
+    for (audit, saying) in [
+        (Some("/no/such/audit.log"), "cannot reload the settings"),
+        (None, "applied: log; ignored until a restart: history.keep_s"),
+        (None, "applied: none; ignored until a restart: history.keep_s"),
+    ] {
+        config.audit.file = audit.map(Into::into);
+        fs::write(&path, toml::to_string(&config).expect("serialisable")).expect("written");
+        node.signal("HUP");
+        node.wait_logged(saying);
+    }
+    stop(node);
+}
+
+#[test]
 fn sighup_does_not_stop_a_node_without_certificates() {
     let files = tempfile::tempdir().expect("a directory");
     let config = config(&files.path().join("data"), TlsConfig::default());
     let mut node = start(&config, &files.path().join("node.toml"));
     node.signal("HUP");
-    node.wait_logged("reloaded the log filter");
+    node.wait_logged("reloaded the settings; applied: none");
     stop(node);
 }

@@ -17,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use super::FlagError;
 use super::sources::FlagValues;
 use crate::cli::log_output::LogOutput;
-use crate::cli::logging::parse_filter;
+use crate::cli::logging::{LogFilter, parse_filter};
 use crate::sync::Mutex;
 use crate::telemetry::count_dropped_log_line;
 
@@ -25,7 +25,7 @@ use crate::telemetry::count_dropped_log_line;
 const KEYS: [&str; 4] = ["level", "ts", "caller", "msg"];
 
 /// Sets up logging for the whole process.
-pub(super) fn init(given: &FlagValues, filter: Option<&str>) -> Result<(), FlagError> {
+pub(super) fn init(given: &FlagValues, filter: Option<&str>) -> Result<LogFilter, FlagError> {
     let filter = parse_filter(filter).map_err(|error| FlagError::invalid("log-level", error))?;
     let mut targets = given.list("log-outputs");
     // Chainfire does not rotate files. If rotation was requested, use standard error rather than
@@ -44,6 +44,7 @@ pub(super) fn init(given: &FlagValues, filter: Option<&str>) -> Result<(), FlagE
         is_json: given.text("log-format").is_none_or(|it| it == "json"),
         outputs: Mutex::new(outputs),
     };
+    let (filter, handle) = tracing_subscriber::reload::Layer::new(filter);
     tracing_subscriber::registry()
         .with(filter)
         .with(log)
@@ -52,7 +53,7 @@ pub(super) fn init(given: &FlagValues, filter: Option<&str>) -> Result<(), FlagE
     for (path, error) in errors {
         tracing::warn!(path, %error, "cannot open a file of --log-outputs; using standard error");
     }
-    Ok(())
+    Ok(LogFilter(Box::new(move |filter| handle.reload(filter))))
 }
 
 fn open(target: &str) -> io::Result<Box<dyn Write + Send>> {

@@ -1,7 +1,7 @@
 //! `chainfire etcd`: runs a node with etcd's flags, environment variables and configuration file.
 //!
 //! ```text
-//!   sources (arguments, ETCD_*, YAML) -> flags (honour, ignore or refuse) -> config -> node::run
+//!   sources (arguments, ETCD_*, YAML) -> flags (honour, ignore or refuse) -> config -> the node
 //! ```
 //!
 //! # Invariants
@@ -27,9 +27,10 @@ use std::process::ExitCode;
 
 use super::failure::CommandError;
 use super::logging::FILTER_VARIABLE;
+use super::reload;
 use crate::advice::Dialect;
+use crate::config::NodeConfig;
 use crate::etcd::ETCD_VERSION;
-use crate::node;
 use config::Plan;
 #[cfg(fuzzing)]
 pub(super) use sources::fuzz as fuzz_configuration;
@@ -96,13 +97,13 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
         let _ = writeln!(std::io::stdout().lock(), "{text}");
         return Ok(ExitCode::SUCCESS);
     }
-    let Plan { config, notes, self_signed } = config::plan(&given)?;
+    let Plan { mut config, notes, self_signed } = config::plan(&given)?;
     if given.is_set("check")? {
         return Ok(check::run(&config, &notes)
             .map_or_else(|error| super::report(&error), |()| ExitCode::SUCCESS));
     }
-    let filter = std::env::var(FILTER_VARIABLE).ok().or_else(|| config.log.clone());
-    log::init(&given, filter.as_deref())?;
+    config.log = std::env::var(FILTER_VARIABLE).ok().or(config.log);
+    let log = log::init(&given, config.log.as_deref())?;
     for certificate in self_signed {
         certificate.create().map_err(|error| FlagError::invalid("auto-tls", error))?;
     }
@@ -112,5 +113,18 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
     for note in given.unknown.iter().chain(&notes) {
         tracing::warn!("{note}");
     }
-    Ok(node::run(config, || {}))
+    Ok(reload::run_node(config.clone(), &log, || plan_again(&given, &config)))
+}
+
+/// Reads `--chainfire-config` again. As in etcd, the flags are read only once.
+fn plan_again(given: &sources::FlagValues, first: &NodeConfig) -> Result<NodeConfig, FlagError> {
+    let config = config::plan(given)?.config;
+    Ok(NodeConfig {
+        log: std::env::var(FILTER_VARIABLE).ok().or_else(|| config.log.clone()),
+        // These follow from the flags, but differently once the node has data.
+        initial_cluster: first.initial_cluster.clone(),
+        advertise_client: first.advertise_client.clone(),
+        advertise_peer: first.advertise_peer.clone(),
+        ..config
+    })
 }

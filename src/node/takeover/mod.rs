@@ -312,7 +312,7 @@ impl Member<'_> {
                 // Tools that replace the members one by one wait for one of these two signals.
                 tracing::info!("ready to serve client requests");
                 super::etcd_phrases::log_membership();
-                super::run::notify_systemd();
+                super::service_manager::report_started("taking over from etcd");
             }
             tokio::select! {
                 _ = reports.changed() => {}

@@ -1,0 +1,71 @@
+//! Checks the files that a configuration names. It writes nothing, takes no lock and binds no port,
+//! so it may run beside the node.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+
+use super::error::StartError;
+use super::keys;
+use super::tls::Certificates;
+use crate::auth::ClusterKey;
+use crate::config::NodeConfig;
+
+/// Fails with the error that a start would have.
+pub(crate) fn check_files(config: &NodeConfig) -> Result<(), StartError> {
+    #[cfg(feature = "archive")]
+    config.archive.archive.iter().try_for_each(crate::storage::archive::check_usable)?;
+    Certificates::load(config)?;
+    if let Some(path) = &config.auth.cluster_key {
+        ClusterKey::load_as(path, keys::if_exposed(config))?;
+    }
+    let Some(file) = &config.audit.file else { return Ok(()) };
+    // The start creates the file, and the data directory.
+    let existing = match file.parent() {
+        Some(parent) if !file.exists() && parent != config.data_dir => parent,
+        _ => nearest_existing(file),
+    };
+    may(existing, Access::WRITE_OK)
+        .map_err(|source| StartError::Audit { file: file.clone(), source })
+}
+
+/// Returns what would fail scheduled backups. The node starts regardless.
+pub(crate) fn backup_warnings(config: &NodeConfig) -> Vec<String> {
+    let (backup, mut warnings) = (&config.backup, Vec::new());
+    if backup.every_seconds == 0 {
+        return warnings;
+    }
+    if let Some(directory) = &backup.directory
+        && let Err(error) = may(directory, Access::WRITE_OK)
+    {
+        warnings.push(format!("cannot write to backup.directory {}: {error}", directory.display()));
+    }
+    if let Some(command) = backup.command.as_ref().filter(|command| !is_program(command)) {
+        warnings.push(format!(
+            "backup.command {} is not an executable file; give a program without arguments",
+            command.display()
+        ));
+    }
+    warnings
+}
+
+/// A name without a directory is searched in `PATH`.
+fn is_program(command: &Path) -> bool {
+    let candidates: Vec<PathBuf> = match std::env::var_os("PATH") {
+        Some(path) if command.components().count() == 1 => {
+            std::env::split_paths(&path).map(|directory| directory.join(command)).collect()
+        }
+        _ => vec![command.to_owned()],
+    };
+    candidates.iter().any(|file| file.is_file() && may(file, Access::EXEC_OK).is_ok())
+}
+
+fn nearest_existing(path: &Path) -> &Path {
+    path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
+}
+
+/// An empty path is the parent of a relative one, and means the working directory.
+fn may(path: &Path, mode: Access) -> io::Result<()> {
+    Ok(access(Path::new(".").join(path), mode)?)
+}
