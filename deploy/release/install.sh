@@ -69,11 +69,13 @@ main() {
     prefix="${prefix%/}"
     platform="$(platform)"
 
+    # A run that was killed could not clean up.
+    rm -rf "$prefix"/bin/.chainfire-install.?????? 2>/dev/null || true
     # Beside the binary, so that one rename replaces it, even while it runs. /tmp may also forbid running programs.
-    { mkdir -p "$prefix/bin" "$prefix/share" && work="$(mktemp -d "$prefix/bin/.chainfire.XXXXXX")"; } ||
+    { mkdir -p "$prefix/bin" "$prefix/share" && work="$(mktemp -d "$prefix/bin/.chainfire-install.XXXXXX")"; } ||
         fail "cannot write to $prefix; choose another --prefix"
     trap 'rm -rf "$work"' EXIT
-    trap 'exit 1' HUP INT TERM
+    trap 'exit 1' HUP INT PIPE QUIT TERM
 
     fetch SHA256SUMS
     line="$(tr -d '\r' <"$work/SHA256SUMS" | grep -m 1 -E "^[0-9a-f]{64} [ *]chainfire-[0-9A-Za-z.+-]+-$platform\.tar\.gz$")" ||

@@ -18,6 +18,8 @@ ARCHITECTURE = run("dpkg", "--print-architecture").strip()
 MACHINES = {"amd64": "X86-64", "arm64": "AArch64"}
 URL = "http://127.0.0.1:8000"
 HOME = "/home/a user"
+# The script is killed when it first calls cp.
+KILLED_INSTALLATION = "! sh -c 'cp() { kill -KILL $$; }; . /release/install.sh' sh --from /release"
 
 
 def from_manual(start: str) -> str:
@@ -101,7 +103,10 @@ def install_script(release: Path, debian: Path, directory: Path) -> None:
     serves(user, "chainfire")
     # With wget, over the binary of a running node. Then from a directory, with no program for downloads.
     (user.root / "usr/bin/curl").unlink()
+    user.execute("sh", "-c", KILLED_INSTALLATION)
+    expect(list(home.glob(".local/bin/.*")), "the installation was not killed halfway")
     user.execute("sh", "/release/install.sh", "--from", f"{URL}/")
+    expect_equal([file.name for file in (home / ".local/bin").iterdir()], ["chainfire"], "the files in bin")
     serves(user, "chainfire")
     user.terminate()
     expect_refusal(user, "cannot get", f"--from={URL}/missing")
