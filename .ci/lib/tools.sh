@@ -65,6 +65,7 @@ need() {
         protoc) system_program protoc protobuf-compiler && system_file /usr/include/google/protobuf libprotobuf-dev ;;
         python) python3 -c 'import ensurepip, pip, venv' 2>/dev/null || from_debian python3-venv python3-pip ;;
         qemu-user) system_program qemu-aarch64 qemu-user && system_file /usr/aarch64-linux-gnu/lib/libc.so.6 libc6-arm64-cross ;;
+        systemd-nspawn) system_program "$tool" systemd-container ;;
         zookeeper) system_program java default-jre-headless && system_file /usr/share/java/zookeeper.jar zookeeper ;;
         clippy) cargo clippy --version || rustup component add clippy ;;
         rustfmt) cargo fmt --version || rustup component add rustfmt ;;
