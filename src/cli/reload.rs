@@ -19,10 +19,23 @@ use crate::config::NodeConfig;
 use crate::node::{self, Node, StartError};
 
 /// The settings that take effect without a restart.
-const RELOADABLE: &[Reloadable] = &[Reloadable {
-    names: &["log"],
-    apply: |_node, log, config| Ok(log.replace(config.log.as_deref())?),
-}];
+const RELOADABLE: &[Reloadable] = &[
+    Reloadable {
+        names: &["log"],
+        apply: |_node, log, config| Ok(log.replace(config.log.as_deref())?),
+    },
+    Reloadable {
+        names: &[
+            "client_limits",
+            "limits.user_requests_per_second",
+            "limits.user_bytes_per_second",
+        ],
+        apply: |node, _log, config| {
+            node.apply_limits(config);
+            Ok(())
+        },
+    },
+];
 
 /// Settings that are applied together.
 struct Reloadable {
@@ -207,7 +220,7 @@ mod tests {
 
     #[test]
     fn every_reloadable_name_is_a_setting() {
-        let all = settings("log = 'warn'");
+        let all = settings("log = 'warn'\n[[client_limits]]\nclient = 'a'\nbytes_per_second = 1");
         for name in RELOADABLE.iter().flat_map(|row| row.names) {
             assert!(all.0.contains_key(*name), "{name}");
         }

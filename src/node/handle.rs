@@ -87,8 +87,7 @@ impl Node {
 
     /// Applies `client_limits`, `limits.user_requests_per_second` and `limits.user_bytes_per_second`
     /// of `config` to later requests.
-    #[doc(hidden)]
-    pub fn apply_limits(&self, config: &NodeConfig) {
+    pub(crate) fn apply_limits(&self, config: &NodeConfig) {
         self.lifecycle.apply_limits(config);
     }
 
