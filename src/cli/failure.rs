@@ -138,7 +138,7 @@ pub(super) enum CommandError {
     /// The endpoints returned different keys or values.
     #[error(
         "the endpoints differ at revision {revision}; see 'Members whose states differ' in \
-         docs/operations/repair.md"
+         /usr/share/doc/chainfire/operations/repair.md"
     )]
     Differ {
         /// The revision at which they were compared.
@@ -290,7 +290,7 @@ fn no_quorum(reachable: usize, all: usize) -> String {
     }
     format!(
         "no quorum: {reachable} of {all} voters reachable, {} required; start the other voters \
-         (docs/operations/repair.md)",
+         (/usr/share/doc/chainfire/operations/repair.md)",
         all / 2 + 1
     )
 }

@@ -203,7 +203,11 @@ impl Api {
         self.metrics.etcd_limit_exceeded(limit);
         if self.may_log_refusal() {
             let error = failure.text();
-            tracing::warn!(limit, error, "an etcd request exceeded a limit; see docs/limits.md");
+            tracing::warn!(
+                limit,
+                error,
+                "an etcd request exceeded a limit; see /usr/share/doc/chainfire/limits.md"
+            );
         }
     }
 

@@ -138,8 +138,8 @@ pub enum StartError {
     /// The cluster's only voter lost acknowledged log entries, and no other member has them.
     #[error(
         "the log of {path} lost acknowledged entries and no other member has them; see 'a cluster \
-         that lost entries' in docs/faults.md: restore a backup, or create a new cluster from the \
-         remaining data"
+         that lost entries' in /usr/share/doc/chainfire/faults.md: restore a backup, or create a \
+         new cluster from the remaining data"
     )]
     LostEntries {
         /// The directory.

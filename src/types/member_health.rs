@@ -58,7 +58,7 @@ impl ForeignBackups {
     /// The advice that is shown to the operator.
     pub const ADVICE: &str = "they are never deleted and do not count as backups. If this store \
         has lost data, restore the last of them; otherwise archive them in another directory. See \
-        docs/operations/backup.md";
+        /usr/share/doc/chainfire/operations/backup.md";
     const NAMES_MAX: usize = 24;
 
     /// Takes the names in ascending order. Returns `None` if there are none.

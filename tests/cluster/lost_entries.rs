@@ -173,7 +173,7 @@ async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
     let log = cluster.nodes[0].log();
     assert!(log.contains("lost acknowledged entries and no other member has them"), "{log}");
-    assert!(log.contains("docs/faults.md"), "the error must point to the manual: {log}");
+    assert!(log.contains("doc/chainfire/faults.md"), "the error must point to the manual: {log}");
     // The next start fails too. Reporting the loss does not clear it.
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));

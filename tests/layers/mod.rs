@@ -7,10 +7,11 @@
 //!
 //! `module_order` checks the order of the submodules within a module, and `cycles` rejects import
 //! cycles between folders. `settings` checks that no setting is ignored, and `errors` that errors are
-//! types.
+//! types. `manual` checks the pages that messages cite.
 
 mod cycles;
 mod errors;
+mod manual;
 mod module_order;
 mod settings;
 mod source;

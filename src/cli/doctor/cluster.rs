@@ -152,7 +152,7 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     let named = statuses.iter().filter(is_reported);
     let found = named.map(|status| format!("{} uses {}% of its space", status.name, used(status)));
     let found = Vec::from_iter(found).join("; ");
-    let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (docs/operations/run.md)";
+    let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (/usr/share/doc/chainfire/operations/run.md)";
     if statuses.iter().any(|status| status.space.is_full) {
         let advice = "delete keys, compact and defragment, or raise the limit that 'chainfire alarm list' names";
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);

@@ -13,7 +13,8 @@ const DAY_SECONDS: u64 = 86_400;
 const ARCHIVE_LAG_SECONDS_MAX: u64 = 30;
 
 pub(super) const NO_BACKUPS: &str = "set backup.archive (--archive under 'chainfire etcd'), or \
-                                     backup.directory on a member; see docs/operations/backup.md";
+                                     backup.directory on a member; see \
+                                     /usr/share/doc/chainfire/operations/backup.md";
 /// A certificate that expires sooner must be replaced now, as in the alert
 /// `ChainfireCertificateExpires`.
 const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;

@@ -46,10 +46,11 @@ fn quorum(survey: &Survey) -> Finding {
             1 => {
                 "start the other voters. If they have left, this node was removed without learning \
                  of it: add a current member to --endpoints. If they are permanently lost, see \
-                 docs/operations/backup.md"
+                 /usr/share/doc/chainfire/operations/backup.md"
             }
             _ => {
-                "start the other voters; if they are permanently lost, see docs/operations/backup.md"
+                "start the other voters; if they are permanently lost, see \
+                 /usr/share/doc/chainfire/operations/backup.md"
             }
         };
         return Finding::failed("quorum", found, advice);
@@ -86,8 +87,7 @@ fn state(survey: &Survey, member: &Member) -> Option<Finding> {
     };
     if !status.untrusted.is_empty() {
         let reasons = Vec::from_iter(status.untrusted.iter().map(Distrust::name)).join(", ");
-        let advice =
-            "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
+        let advice = "it repairs itself from its peers; if this persists, see /usr/share/doc/chainfire/operations/repair.md";
         return Some(Finding::failed("data", format!("{name} is untrusted: {reasons}"), advice));
     }
     let isolation = if survey.unreached.contains(id) {

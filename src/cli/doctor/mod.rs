@@ -48,7 +48,11 @@ pub(super) async fn run(
     {
         return show(
             global,
-            &[Finding::warning("takeover", step, "see docs/operations/takeover.md")],
+            &[Finding::warning(
+                "takeover",
+                step,
+                "see /usr/share/doc/chainfire/operations/takeover.md",
+            )],
             terminal,
         );
     }

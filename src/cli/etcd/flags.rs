@@ -143,7 +143,9 @@ pub(super) fn treatment(name: &str) -> Option<Treatment> {
 pub(super) fn help() -> String {
     let mut lines = vec![
         "Run a node with etcd's flags, ETCD_* variables or configuration file.".to_owned(),
-        "etcd's tuning flags are accepted and logged. See docs/etcd-command.md.\n".to_owned(),
+        "etcd's tuning flags are accepted and logged.\n\
+         See /usr/share/doc/chainfire/etcd-command.md.\n"
+            .to_owned(),
         "Usage: chainfire etcd [FLAGS]\n".to_owned(),
     ];
     let line = |(name, value, help): &(&str, &str, &str)| {

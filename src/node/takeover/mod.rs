@@ -491,7 +491,7 @@ impl Member<'_> {
 
 fn failed(config: &NodeConfig, reason: impl ToString) -> StartError {
     let reason = format!(
-        "{}. etcd's files are unchanged; see docs/operations/takeover.md",
+        "{}. etcd's files are unchanged; see /usr/share/doc/chainfire/operations/takeover.md",
         reason.to_string()
     );
     StorageError::io("take over", &config.data_dir, io::Error::other(reason)).into()

@@ -232,7 +232,7 @@ pub enum HandshakeError {
     /// The other end uses TLS, and this end does not.
     #[error(
         "the other end uses TLS and this end does not; enable it on both or on neither \
-         (docs/operations/secure.md, TLS)"
+         (/usr/share/doc/chainfire/operations/secure.md, TLS)"
     )]
     TlsUnexpected,
     /// The TLS handshake failed.

@@ -19,7 +19,7 @@ pub enum SetupError {
     InvalidVariable { name: String },
     #[error(
         "no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or see \
-         docs/operations/archive.md"
+         /usr/share/doc/chainfire/operations/archive.md"
     )]
     NoCredentials,
     #[error(
