@@ -120,7 +120,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a, reason: state_damaged}
             exp_annotations:
               summary: a has an untrusted state (state_damaged).
-              action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see docs/operations/repair.md.
+              action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see /usr/share/doc/chainfire/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfireuntrusted
 
   - name: a follower that is unreachable, lags, or lost what it acknowledged
@@ -162,7 +162,7 @@ tests:
           - exp_labels: {severity: warning, job: chainfire, peer: "3"}
             exp_annotations:
               summary: Member 3 lost log entries that it had acknowledged.
-              action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See docs/faults.md.
+              action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See /usr/share/doc/chainfire/faults.md.
               runbook: docs/operations/alerts.md#chainfirefollowerlostentries
 
   - name: states that differ without a majority
@@ -178,7 +178,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
               summary: a detected that the members' states have diverged, and no majority agrees.
-              action: No member is repaired automatically. See "Members whose states differ" in docs/operations/repair.md.
+              action: No member is repaired automatically. See "Members whose states differ" in /usr/share/doc/chainfire/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
   - name: a state that was replaced
@@ -281,11 +281,11 @@ tests:
         values: 90x100
       - series: chainfire_space_limit_bytes{job="chainfire", instance="a"}
         values: 100x100
-      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="replication"}
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="replication"}
         values: 16777216x100
       - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="replication"}
         values: 0x100
-      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="maintenance"}
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
         values: 16777216x100
       - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
         values: 0x100
@@ -369,18 +369,18 @@ tests:
       - eval_time: 20m
         alertname: ChainfireDiskFull
         exp_alerts:
-          - exp_labels: {severity: critical, job: chainfire, instance: a, purpose: replication}
+          - exp_labels: {severity: critical, job: chainfire, instance: b, purpose: replication}
             exp_annotations:
-              summary: a does not follow the leader; its disk lacks 16MiB.
-              action: Free that much space on its disk, or delete keys. The member then catches up automatically.
+              summary: b does not follow the leader; its disk lacks 16MiB.
+              action: Remove other files from its disk, or enlarge it. The member then catches up automatically.
               runbook: docs/operations/alerts.md#chainfirediskfull
       - eval_time: 20m
         alertname: ChainfireDiskLow
         exp_alerts:
-          - exp_labels: {severity: warning, job: chainfire, instance: a, purpose: maintenance}
+          - exp_labels: {severity: warning, job: chainfire, instance: b, purpose: maintenance}
             exp_annotations:
-              summary: a lacks 16MiB of disk space for a snapshot, a defragmentation or a large delete.
-              action: Free that much space on its disk, or delete keys and compact.
+              summary: b lacks 16MiB of disk space for a snapshot, a defragmentation or a large delete.
+              action: Remove other files from its disk, or enlarge it.
               runbook: docs/operations/alerts.md#chainfiredisklow
       - eval_time: 20m
         alertname: ChainfireNoSpace
@@ -388,7 +388,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
               summary: a is out of space; the cluster refuses writes that add data.
-              action: Delete keys and compact ("chainfire compact REVISION"), raise storage.quota_bytes on every member, or add disk space. Writes then resume automatically.
+              action: Run "chainfire doctor". If it names a disk, free space there. Otherwise delete keys and compact, or raise storage.quota_bytes on every member. Writes then resume automatically.
               runbook: docs/operations/alerts.md#chainfirenospace
       - eval_time: 20m
         alertname: ChainfireDamageFound
@@ -404,7 +404,7 @@ tests:
           - exp_labels: {severity: warning, job: chainfire, instance: a, listener: client}
             exp_annotations:
               summary: The certificate of the client listener of a expires within a week.
-              action: Replace the certificate and private key files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
+              action: The first to expire may be an issuer in its chain or a CA. Replace the files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
               runbook: docs/operations/alerts.md#chainfirecertificateexpires
 
   - name: refusals, lost audit lines and a node without authentication
@@ -587,3 +587,53 @@ tests:
               action: Run "chainfire doctor" to see what is lost. The log of a gives the cause.
               runbook: docs/operations/alerts.md#chainfirearchivegap
       - {eval_time: 75m, alertname: ChainfireArchiveGap, exp_alerts: []}
+
+  - name: a recovered cluster runs beside the old one
+    interval: 15s
+    input_series:
+      - series: chainfire_cluster_info{job="chainfire", instance="a", cluster_id="new"}
+        values: 1x20
+      - series: chainfire_cluster_info{job="chainfire", instance="b", cluster_id="old"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ChainfireTwoClusters
+        exp_alerts:
+          - exp_labels: {severity: critical, job: chainfire}
+            exp_annotations:
+              summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
+              action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
+              runbook: docs/operations/alerts.md#chainfiretwoclusters
+
+  - name: both sides of one cluster have a leader
+    interval: 15s
+    input_series:
+      - series: chainfire_raft_is_leader{job="chainfire", instance="a"}
+        values: 1x20
+      - series: chainfire_raft_is_leader{job="chainfire", instance="b"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ChainfireTwoClusters
+        exp_alerts:
+          - exp_labels: {severity: critical, job: chainfire}
+            exp_annotations:
+              summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
+              action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
+              runbook: docs/operations/alerts.md#chainfiretwoclusters
+
+  - name: a disk that other files fill is not blamed on the store
+    interval: 15s
+    input_series:
+      - series: chainfire_space_used_bytes{job="chainfire", instance="a"}
+        values: 9x40
+      - series: chainfire_space_limit_bytes{job="chainfire", instance="a"}
+        values: 0x40
+      - series: chainfire_space_used_bytes{job="chainfire", instance="b"}
+        values: 9x40
+      - series: chainfire_space_limit_bytes{job="chainfire", instance="b"}
+        values: 10x40
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
+        values: 5x40
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ChainfireSpaceNearlyFull, exp_alerts: []}

@@ -24,6 +24,17 @@ groups:
           action: If this fires for every node, a majority is down or unreachable. If it fires for one node, check its peer connections.
           runbook: docs/operations/alerts.md#chainfirenoleader
 
+      # A recovery with --force-new-cluster keeps the cluster ID, so the leaders are counted too.
+      - alert: ChainfireTwoClusters
+        expr: count by (job) (count by (job, cluster_id) (chainfire_cluster_info)) > 1 or sum by (job) (chainfire_raft_is_leader) > 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
+          action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
+          runbook: docs/operations/alerts.md#chainfiretwoclusters
+
       - alert: ChainfireUntrusted
         expr: max by (job, instance, reason) (chainfire_untrusted) == 1
         for: 5m
@@ -31,7 +42,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has an untrusted state ({{ $labels.reason }})."
-          action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see docs/operations/repair.md.
+          action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see /usr/share/doc/chainfire/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfireuntrusted
 
       - alert: ChainfireStatesDiffer
@@ -41,7 +52,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} detected that the members' states have diverged, and no majority agrees."
-          action: No member is repaired automatically. See "Members whose states differ" in docs/operations/repair.md.
+          action: No member is repaired automatically. See "Members whose states differ" in /usr/share/doc/chainfire/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
       - alert: ChainfireHeals
@@ -159,7 +170,7 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.peer }} lost log entries that it had acknowledged."
-          action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See docs/faults.md.
+          action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See /usr/share/doc/chainfire/faults.md.
           runbook: docs/operations/alerts.md#chainfirefollowerlostentries
 
       - alert: ChainfireOverloaded
@@ -201,8 +212,9 @@ groups:
           action: At the limit, the node stops. Delete keys and compact, or raise storage.state_map_bytes and restart the nodes one at a time.
           runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
 
+      # A full store, and a limit that other files have lowered, have alerts of their own.
       - alert: ChainfireSpaceNearlyFull
-        expr: chainfire_space_used_bytes / chainfire_space_limit_bytes > 0.8
+        expr: chainfire_space_used_bytes / chainfire_space_limit_bytes > 0.8 < 1 unless on (job, instance) chainfire_disk_missing_bytes > 0
         for: 5m
         labels:
           severity: warning
@@ -217,7 +229,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} is out of space; the cluster refuses writes that add data."
-          action: Delete keys and compact ("chainfire compact REVISION"), raise storage.quota_bytes on every member, or add disk space. Writes then resume automatically.
+          action: Run "chainfire doctor". If it names a disk, free space there. Otherwise delete keys and compact, or raise storage.quota_bytes on every member. Writes then resume automatically.
           runbook: docs/operations/alerts.md#chainfirenospace
 
       - alert: ChainfireDiskFull
@@ -227,7 +239,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not follow the leader; its disk lacks {{ $value | humanize1024 }}B."
-          action: Free that much space on its disk, or delete keys. The member then catches up automatically.
+          action: Remove other files from its disk, or enlarge it. The member then catches up automatically.
           runbook: docs/operations/alerts.md#chainfirediskfull
 
       - alert: ChainfireDiskLow
@@ -237,7 +249,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} lacks {{ $value | humanize1024 }}B of disk space for a snapshot, a defragmentation or a large delete."
-          action: Free that much space on its disk, or delete keys and compact.
+          action: Remove other files from its disk, or enlarge it.
           runbook: docs/operations/alerts.md#chainfiredisklow
 
       - alert: ChainfireBackupOld
@@ -303,7 +315,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within a week."
-          action: Replace the certificate and private key files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
+          action: The first to expire may be an issuer in its chain or a CA. Replace the files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
           runbook: docs/operations/alerts.md#chainfirecertificateexpires
 
       - alert: ChainfireAccessKeyExpires

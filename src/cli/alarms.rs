@@ -52,9 +52,12 @@ fn alarms_of<'a>(status: &'a NodeStatus, limits: &[SpaceLimit]) -> Vec<AlarmJson
         let found = format!("{used} of {limit} bytes used; writes that add data are refused");
         alarm("NoSpace", found + &cause.unwrap_or_default())
     });
+    let disk_full = space
+        .is_crowded_out()
+        .then(|| alarm("DiskFull", "other files fill its disk; see 'chainfire doctor'".to_owned()));
     let untrusted =
         status.untrusted.iter().map(|reason| alarm("Untrusted", reason.name().to_owned()));
-    no_space.into_iter().chain(untrusted).collect()
+    no_space.into_iter().chain(disk_full).chain(untrusted).collect()
 }
 
 #[cfg(test)]
@@ -86,6 +89,8 @@ mod tests {
             log_size_bytes: 0,
         };
         assert!(alarms_of(&status, &[]).is_empty());
+        status.space.limit_bytes = 0;
+        assert_eq!(alarms_of(&status, &[])[0].alarm, "DiskFull");
         status.space.is_full = true;
         status.untrusted = vec![Distrust::StateDiffers { index: 5 }];
         let names: Vec<_> = alarms_of(&status, &[]).iter().map(|alarm| alarm.alarm).collect();

@@ -347,7 +347,7 @@ fn next_step(error: &Error) -> &'static str {
     };
     match failure {
         Failure::Unavailable { .. } => {
-            "; check that the nodes are running and --endpoints is correct, or increase --timeout"
+            "; check that the nodes are running and --endpoints is correct"
         }
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
@@ -402,7 +402,7 @@ mod tests {
         assert_eq!(
             error.line(),
             "unavailable: connection refused; check that the nodes are running and --endpoints is \
-             correct, or increase --timeout"
+             correct"
         );
     }
 

@@ -14,7 +14,9 @@ use super::terminal::Terminal;
 use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
 use crate::rpc::transport::rejection::Rejections;
-use crate::types::{MemberRole, NodeRole, NodeStatus};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::conditions::Conditions;
+use crate::types::{MemberRole, NodeRole, NodeStatus, Refusal};
 
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -67,10 +69,36 @@ async fn show(global: &GlobalOptions, terminal: &mut Terminal) -> Result<(), Com
         terminal.json(&rows.collect::<Vec<_>>())?;
     } else {
         terminal.line(text(&each, &global.rejections))?;
+        if Box::pin(is_read_only(global, &each)).await {
+            terminal.line(format!("\n {}", Refusal::ReadOnly))?;
+        }
     }
     terminal.flush()?;
     check_quorum(global, &each).await?;
     require_all_responded(each)
+}
+
+/// Returns whether the cluster is read-only, according to the endpoint that has applied the most.
+async fn is_read_only(global: &GlobalOptions, each: &EndpointStatuses) -> bool {
+    let responding = each.iter().filter_map(|(at, status)| Some((at, status.as_ref().ok()?)));
+    let Some((address, status)) = responding.max_by_key(|(_, it)| it.applied_index) else {
+        return false;
+    };
+    conditions_at(global, address, status).await.is_some_and(|it| it.is_read_only)
+}
+
+/// Returns the conditions of the node at `address`, if it reports them.
+pub(super) async fn conditions_at(
+    global: &GlobalOptions,
+    address: &str,
+    status: &NodeStatus,
+) -> Option<Conditions> {
+    // An older release would close the connection at a call that it does not know.
+    if status.reads_format < COMMAND_FORMAT_4 {
+        return None;
+    }
+    let client = global.at(vec![address.to_owned()]).one_shot_client().ok()?.build().ok()?;
+    client.cluster().conditions().await.ok()
 }
 
 /// Replaces a command's error by its real cause, if that is a lost quorum or endpoints of several
@@ -131,11 +159,14 @@ async fn check_one_cluster(global: &GlobalOptions) -> Result<(), CommandError> {
 
 /// Fails if no responding node knows a leader.
 async fn check_quorum(global: &GlobalOptions, each: &EndpointStatuses) -> Result<(), CommandError> {
-    let mut responding = each.iter().filter_map(|(_, status)| status.as_ref().ok()).peekable();
-    if responding.peek().is_none() || responding.any(|status| status.leader_id.is_some()) {
+    let is_led = each.iter().any(|(_, it)| it.as_ref().is_ok_and(|it| it.leader_id.is_some()));
+    let responding = Vec::from_iter(each.iter().filter(|it| it.1.is_ok()).map(|it| it.0.clone()));
+    if is_led || responding.is_empty() {
         return Ok(());
     }
-    let members = global.one_shot_client()?.connect().await?.cluster().members().await?;
+    // An endpoint that hangs would use up the timeout.
+    let members =
+        global.at(responding).one_shot_client()?.connect().await?.cluster().members().await?;
     let voters = members.into_iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<_> = voters.map(|member| member.client_addr).collect();
     let all = voters.len();
@@ -203,13 +234,14 @@ fn progress_row(status: &NodeStatus) -> [String; 8] {
 /// Describes a leader without a quorum, a full node, untrusted data, and large deletes in progress.
 fn conditions(status: &NodeStatus) -> impl Iterator<Item = String> {
     let full = status.space.is_full.then(|| "FULL: writes that add data are refused".to_owned());
+    let disk = status.space.is_crowded_out().then(|| "other files fill its disk".to_owned());
     let untrusted = status.untrusted.iter().map(|reason| format!("untrusted: {}", reason.name()));
     let deletes = status.deletes.iter().map(|delete| {
         format!("deleting at revision {}: {} keys so far", delete.revision, delete.deleted)
     });
     let is_isolated = status.role == NodeRole::Leader && status.leader_id.is_none();
     let isolated = is_isolated.then(|| "leader without a quorum: it cannot commit".to_owned());
-    isolated.into_iter().chain(full).chain(untrusted).chain(deletes)
+    isolated.into_iter().chain(full).chain(disk).chain(untrusted).chain(deletes)
 }
 
 #[cfg(test)]

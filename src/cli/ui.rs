@@ -25,7 +25,7 @@ use super::http_endpoint::{HttpEndpoint, reached_through};
 use super::terminal::Terminal;
 use crate::auth::signing_key::derive_bytes;
 use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Scope, hex};
-use crate::client::Client;
+use crate::client::{Client, Error, Failure};
 use crate::clock;
 use crate::platform::private_file_options;
 use crate::types::access::{KeyLimits, ROOT};
@@ -137,7 +137,12 @@ async fn session(
     let ends = (now + lasts).as_secs();
     let json = if who.roles.contains(ROOT) {
         let limits = KeyLimits { ends_seconds: ends, is_temporary: true, ..KeyLimits::default() };
-        let key = client.access().create_key(who.user).limits(limits).await?;
+        let key = client.access().create_key(who.user).limits(limits).await;
+        // Nobody has the secret of a key that was created nevertheless, and it expires.
+        let key = key.map_err(|error| match error {
+            Error::Unknown { reason } => Error::from(Failure::Unavailable { reason }),
+            other => other,
+        })?;
         let (id, secret) = (&key.access_key_id[..], Some(&key.secret_access_key[..]));
         serde_json::to_vec(&SessionJson { id, secret, days: BTreeMap::new(), ends })
     } else {

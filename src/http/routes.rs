@@ -67,6 +67,10 @@ pub(super) fn router(
                 let page = console::serve(request.method(), path, request.headers(), cluster);
                 page.unwrap_or_else(not_found)
             }
+            #[cfg(feature = "console")]
+            Some(gateway) if path == "/" && gateway.has_console() => {
+                close(axum::response::Redirect::temporary("/ui/").into_response()).await
+            }
             Some(gateway) if path == "/v1" || path.starts_with("/v1/") => {
                 gateway::serve(gateway, remote, request).await
             }

@@ -4,7 +4,9 @@ use crate::actors::{NodeHandles, SEEDING_STAGES};
 use crate::clock::wall;
 use crate::storage::log::LogStore;
 use crate::storage::state::StateStore;
-use crate::telemetry::{DatabaseGauges, JoinGauges, NodeMetrics, PeerProgress, RaftGauges};
+use crate::telemetry::{
+    DatabaseGauges, JoinGauges, NodeMetrics, PeerProgress, RaftGauges, Symptom,
+};
 use crate::types::{AccessTables, Distrust, JoinPhase};
 
 /// Registers the callback that sets the gauges.
@@ -14,6 +16,7 @@ pub(super) fn register(
     log: LogStore,
     state: StateStore,
 ) {
+    metrics.cluster(handles.raft.node().cluster_id);
     metrics.on_scrape(move |metrics| {
         metrics.raft_changed(&raft_gauges(&handles));
         let proposals = handles.raft.proposals();
@@ -26,6 +29,9 @@ pub(super) fn register(
         followers(metrics, &handles);
         for (peer, distance) in handles.members.distances() {
             metrics.peer_distance(peer, distance);
+            if distance > handles.members.round_trip_max() * 2 / 3 {
+                metrics.note(Symptom::PeerTooFar(peer));
+            }
         }
         metrics.round_trip_max(handles.members.round_trip_max());
         let (agreed_index, differ) = handles.raft.compared();
@@ -58,6 +64,9 @@ pub(super) fn register(
                 read_transactions: stats.open_views as u64,
             };
             metrics.database("state", &gauges);
+            if stats.used_bytes > stats.map_bytes / 5 * 4 {
+                metrics.note(Symptom::DatabaseNearlyFull);
+            }
             #[cfg(feature = "etcd")]
             super::etcd_gauges::set(metrics, &handles, &state, &stats);
             metrics.backfill_versions(0);
@@ -78,7 +87,9 @@ fn next_expiry(tables: &AccessTables) -> Option<u64> {
 fn followers(metrics: &NodeMetrics, handles: &NodeHandles) {
     let me = handles.raft.node().node_id;
     let followers = handles.members.followers();
-    for member in handles.members.list().into_iter().filter(|member| member.id != me) {
+    let members = handles.members.list();
+    metrics.members(members.iter().map(|member| member.id).collect());
+    for member in members.into_iter().filter(|member| member.id != me) {
         let known = followers.iter().find(|follower| follower.node_id == member.id);
         let gauges = known.map_or_else(PeerProgress::default, |follower| PeerProgress {
             match_index: follower.match_index,

@@ -106,6 +106,8 @@ impl Session {
             awaited: registry.awaited().map(|(_, node)| node).collect(),
             is_unoptimized: cfg!(debug_assertions),
             missing_space: self.backend.raft.missing_space(),
+            disk_free_bytes: Some(self.backend.raft.disk_free_bytes()),
+            symptoms: self.backend.metrics.symptoms(),
         })
     }
 

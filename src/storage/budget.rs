@@ -268,6 +268,18 @@ pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
     free >= bytes.saturating_add(copy_bytes.min(margin(total)))
 }
 
+/// Returns the size of the largest backup that may be added to the disk of a state of `used` bytes.
+/// `backups` is the size of those that are there already.
+///
+/// The state keeps the space for its maintenance and for its log. It also keeps the space to grow to
+/// its capacity, or half of what it shares with the backups if that is less.
+pub(crate) fn backup_max(budget: &Budget, used: u64, backups: u64) -> u64 {
+    let growth = budget.capacity.min(budget.disk_limit.saturating_add(backups) / 2);
+    let kept = growth.max(maintenance_bytes(used)).saturating_add(budget.log_max);
+    // The disk limit includes the state's free pages, which a backup cannot use.
+    budget.disk_limit.saturating_sub(kept).min(budget.writable / 2)
+}
+
 /// Returns the space that is kept free on a disk of `total` bytes. The reserve file has the same
 /// size.
 pub(crate) fn margin(total: u64) -> u64 {
@@ -301,6 +313,28 @@ mod tests {
     fn the_limits_are_those_in_the_manual() {
         let limits = [128 * MIB, GIB, 8 * GIB, 26 * GIB].map(|it| divide(&empty(it)).limit / MIB);
         assert_eq!(limits, [36, 295, 2_535, 8_192]);
+    }
+
+    #[test]
+    fn backups_leave_the_state_its_capacity_and_its_maintenance() {
+        for used in [MIB, 10 * MIB, 35 * MIB] {
+            let with = |backups: u64| {
+                let new = empty(256 * MIB);
+                let free = new.free - used - backups;
+                divide(&Usage {
+                    free,
+                    state_used: used,
+                    state_file: used,
+                    state_files: used,
+                    ..new
+                })
+            };
+            let fits = |backups: &u64| used <= backup_max(&with(*backups), used, *backups);
+            let taken = (0..).map(|count| count * used).take_while(fits).count() as u64;
+            let after = with(taken * used);
+            assert!(taken >= 2, "{taken} backups of {used} bytes");
+            assert_eq!((after.limit, after.maintenance_missing), (after.capacity, 0), "{used}");
+        }
     }
 
     #[test]

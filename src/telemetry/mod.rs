@@ -32,6 +32,7 @@ mod requests;
 mod slow;
 mod spans;
 mod storage;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -44,3 +45,4 @@ pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;
 pub use slow::{SlowLog, SlowPart};
 pub use storage::{DamageKind, DatabaseGauges, SnapshotKind};
+pub(crate) use symptoms::Symptom;

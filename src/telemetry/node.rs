@@ -2,12 +2,18 @@
 
 use metrics::Label;
 
-use super::NodeMetrics;
 use super::catalogue::node as c;
 use super::registry::static_labels;
-use crate::types::ActorHealth;
+use super::{NodeMetrics, Symptom};
+use crate::types::{ActorHealth, ClusterId};
 
 impl NodeMetrics {
+    /// Sets the cluster that this node belongs to.
+    pub(crate) fn cluster(&self, id: ClusterId) {
+        let labels = vec![Label::new("cluster_id", id.to_string())];
+        self.registry().gauge(&c::CLUSTER_INFO, labels).set(1.0);
+    }
+
     /// Sets the number of messages in an actor's mailbox.
     pub fn mailbox_depth(&self, actor: &'static str, messages: usize) {
         let labels = static_labels([("actor", actor)]);
@@ -43,6 +49,9 @@ impl NodeMetrics {
 
     /// Sets the result of the last comparison of the members' state hashes.
     pub fn states_compared(&self, agreed_index: u64, differ: bool) {
+        if differ {
+            self.note(Symptom::StatesDiffer);
+        }
         let set = |metric, value| self.registry().gauge(metric, Vec::new()).set(value);
         set(&c::STATES_AGREED_INDEX, agreed_index as f64);
         set(&c::STATES_DIFFER, f64::from(u8::from(differ)));
@@ -89,6 +98,7 @@ impl NodeMetrics {
 
     /// Counts a repair of the state by its outcome.
     pub fn healed(&self, outcome: &'static str) {
+        self.note(Symptom::Healed);
         let labels = static_labels([("outcome", outcome)]);
         self.registry().counter(&c::HEALS, labels).increment(1);
     }

@@ -16,6 +16,7 @@ use super::rates::Rates;
 use super::registry::{Registry, static_labels};
 use super::requests::RequestMetrics;
 use super::storage::StorageMetrics;
+use super::symptoms::Symptoms;
 use crate::clock;
 use crate::runtime::blocking;
 use crate::sync::Mutex;
@@ -43,6 +44,7 @@ pub(super) struct Inner {
     pub(super) peers: PeerMetrics,
     pub(super) requests: RequestMetrics,
     pub(super) rates: Rates,
+    pub(super) symptoms: Symptoms,
     pub(super) grpc: GrpcMethods,
     /// The series that exist only under etcd's names, in the text format.
     pub(super) etcd_gauges: Mutex<String>,
@@ -69,6 +71,7 @@ impl NodeMetrics {
             peers: PeerMetrics::new(),
             requests: RequestMetrics::new(&registry),
             rates: Rates::new(),
+            symptoms: Symptoms::default(),
             grpc: GrpcMethods::new(),
             etcd_gauges: Mutex::default(),
             registry,
@@ -107,7 +110,7 @@ impl NodeMetrics {
         self.run_callbacks();
         self.registry().counter(&node::LOG_LINES_DROPPED, Vec::new()).absolute(dropped_log_lines());
         metrics::with_local_recorder(&self.registry().recorder, || self.inner.process.collect());
-        let ours = self.inner.handle.render();
+        let ours = self.inner.peers.without_former_members(self.inner.handle.render());
         let etcds = renamed(&ours);
         ours + &etcds + &self.inner.etcd_gauges.lock()
     }

@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use metrics::{Counter, Gauge, Histogram};
 
-use super::NodeMetrics;
 use super::catalogue::peers as c;
 use super::family::Family;
 use super::registry::{node_label, static_labels};
+use super::{NodeMetrics, Symptom};
+use crate::sync::Mutex;
 use crate::types::NodeId;
+
+/// The threshold of the alert `ChainfireSlowPeer`.
+const ROUND_TRIP_SLOW: Duration = Duration::from_millis(750);
 
 /// The cached handles of the metrics that are recorded on every call to a peer.
 pub(super) struct PeerMetrics {
@@ -17,6 +21,8 @@ pub(super) struct PeerMetrics {
     distance: Family<NodeId, Gauge>,
     failed: Family<NodeId, Counter>,
     entries_sent: Family<NodeId, Counter>,
+    /// The members and the joining nodes, once they are known.
+    members: Mutex<Option<Vec<NodeId>>>,
 }
 
 impl PeerMetrics {
@@ -27,7 +33,19 @@ impl PeerMetrics {
             distance: Family::new(),
             failed: Family::new(),
             entries_sent: Family::new(),
+            members: Mutex::default(),
         }
+    }
+
+    /// Omits the series of peers that have left, whose last values would keep their alerts firing.
+    /// The recorder cannot forget a series.
+    pub(super) fn without_former_members(&self, rendered: String) -> String {
+        let Some(members) = self.members.lock().clone() else { return rendered };
+        let peer_of = |line: &str| -> Option<NodeId> {
+            line.split_once("{peer=\"")?.1.split_once('"')?.0.parse().ok()
+        };
+        let lines = rendered.split_inclusive('\n');
+        lines.filter(|line| peer_of(line).is_none_or(|peer| members.contains(&peer))).collect()
     }
 }
 
@@ -56,8 +74,16 @@ pub struct PeerProgress {
 }
 
 impl NodeMetrics {
+    /// Sets the nodes whose series are rendered.
+    pub(crate) fn members(&self, members: Vec<NodeId>) {
+        *self.inner.peers.members.lock() = Some(members);
+    }
+
     /// Records the latency of a successful call to a peer.
     pub fn peer_answered(&self, peer: NodeId, round_trip: Duration) {
+        if round_trip > ROUND_TRIP_SLOW {
+            self.note(Symptom::SlowPeer(peer));
+        }
         let make =
             || self.registry().histogram(&c::PEER_ROUND_TRIP_SECONDS, node_label("peer", peer));
         self.inner.peers.round_trip.get(&peer, make).record(round_trip);
@@ -106,6 +132,7 @@ impl NodeMetrics {
 
     /// Counts a follower that lacks log entries that it had acknowledged.
     pub fn follower_lost_entries(&self, peer: NodeId) {
+        self.note(Symptom::FollowerLostEntries(peer));
         let labels = node_label("peer", peer);
         self.registry().counter(&c::FOLLOWER_LOST_ENTRIES, labels).increment(1);
     }

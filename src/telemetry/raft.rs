@@ -2,9 +2,9 @@
 
 use metrics::{Counter, Gauge};
 
-use super::NodeMetrics;
 use super::catalogue::raft as c;
 use super::registry::Registry;
+use super::{NodeMetrics, Symptom};
 use crate::sync::Mutex;
 use crate::types::NodeId;
 
@@ -64,6 +64,7 @@ impl NodeMetrics {
             let mut last = raft.last_leader.lock();
             if last.replace(leader) != Some(leader) {
                 raft.leader_changes.increment(1);
+                self.note(Symptom::LeaderChanged);
             }
         }
         let now = gauges.leader_id.map(|leader| (leader, gauges.term));

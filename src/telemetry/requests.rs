@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use metrics::{Counter, Gauge, Histogram};
 
-use super::NodeMetrics;
 use super::catalogue::requests as c;
 use super::family::Family;
 use super::registry::{Registry, static_labels};
+use super::{NodeMetrics, Symptom};
 
 /// The cached handles of the metrics that are recorded on every request.
 pub(super) struct RequestMetrics {
@@ -39,6 +39,9 @@ impl NodeMetrics {
         count: usize,
         took: Duration,
     ) {
+        if result == "overloaded" {
+            self.note(Symptom::Overloaded);
+        }
         let (registry, requests) = (self.registry(), &self.inner.requests);
         let (completed, seconds) = requests.completed.get(&(method, result), || {
             let labels = static_labels([("method", method), ("result", result)]);
@@ -53,6 +56,7 @@ impl NodeMetrics {
 
     /// Counts a connection that was closed before its first request.
     pub fn connection_refused(&self, listener: &'static str, reason: &'static str) {
+        self.note(Symptom::ConnectionRefused);
         let count = self.inner.requests.connections_refused.get(&(listener, reason), || {
             let labels = static_labels([("listener", listener), ("reason", reason)]);
             self.registry().counter(&c::REFUSED_CONNECTIONS, labels)
@@ -62,6 +66,7 @@ impl NodeMetrics {
 
     /// Counts a request or connection that failed authentication or authorization.
     pub fn auth_refused(&self, reason: &'static str) {
+        self.note(Symptom::RequestRefused);
         let count = self.inner.requests.auth_refusals.get(&reason, || {
             self.registry().counter(&c::AUTH_REFUSALS, static_labels([("reason", reason)]))
         });
@@ -70,6 +75,7 @@ impl NodeMetrics {
 
     /// Counts lost audit records.
     pub fn audit_lost(&self, lines: u64) {
+        self.note(Symptom::AuditLost);
         self.inner.requests.audit_lost.increment(lines);
     }
 

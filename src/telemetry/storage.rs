@@ -2,11 +2,14 @@
 
 use metrics::{Counter, Gauge, Histogram};
 
-use super::NodeMetrics;
 use super::catalogue::storage as c;
 use super::registry::{Registry, static_labels};
+use super::{NodeMetrics, Symptom};
 use crate::types::SpaceUse;
 use crate::types::space::MissingSpace;
+
+/// The threshold of the alert `ChainfireSlowStateCommit`.
+const STATE_COMMIT_SLOW_SECONDS: f64 = 2.0;
 
 /// The handles of the storage metrics.
 pub(super) struct StorageMetrics {
@@ -83,6 +86,9 @@ impl NodeMetrics {
 
     /// Records one committed transaction of the state.
     pub fn state_committed(&self, changes: usize, seconds: f64) {
+        if seconds > STATE_COMMIT_SLOW_SECONDS {
+            self.note(Symptom::SlowStateCommit);
+        }
         self.inner.storage.state_commit_seconds.record(seconds);
         self.inner.storage.state_commit_changes.record(changes as f64);
     }
@@ -105,6 +111,7 @@ impl NodeMetrics {
 
     /// Counts a read that found corruption.
     pub fn damage_found(&self, kind: DamageKind) {
+        self.note(Symptom::DamageFound);
         match kind {
             DamageKind::State => self.inner.storage.state_damage.increment(1),
             DamageKind::Snapshot => self.inner.storage.snapshot_damage.increment(1),

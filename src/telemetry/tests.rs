@@ -54,6 +54,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.peer_distance(2, Duration::from_millis(3));
     metrics.round_trip_max(Duration::from_millis(600));
     metrics.healed("healed");
+    metrics.cluster(crate::types::ClusterId(1));
     metrics.states_compared(7, true);
     metrics
 }
@@ -62,6 +63,15 @@ fn busy_metrics() -> NodeMetrics {
 fn sample(text: &str, series: &str) -> f64 {
     let line = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("{series} is not in\n{text}")).parse().expect("a number")
+}
+
+#[test]
+fn the_series_of_a_removed_member_disappear() {
+    let metrics = busy_metrics();
+    assert!(metrics.render().contains("peer=\"2\""));
+    metrics.members(vec![1, 3]);
+    let text = metrics.render();
+    assert!(!text.contains("peer=\"2\"") && text.contains("peer=\"3\""), "{text}");
 }
 
 #[test]

@@ -30,6 +30,12 @@ pub struct Conditions {
     /// How much space to free on this member's disk.
     #[serde(deserialize_with = "empty_if_absent")]
     pub missing_space: MissingSpace,
+    /// The free space of this member's disk, in bytes.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub disk_free_bytes: Option<u64>,
+    /// What has recently gone wrong on this member, as phrases that follow its name.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub symptoms: Vec<String>,
 }
 
 /// The absolute paths of a member's `--data-dir` and `--wal-dir`.

@@ -25,6 +25,12 @@ impl SpaceUse {
     pub fn is_short(&self) -> bool {
         self.is_full || self.used_bytes >= self.limit_bytes
     }
+
+    /// Returns whether other programs have filled the disk of a node that is not full itself.
+    #[doc(hidden)]
+    pub fn is_crowded_out(&self) -> bool {
+        self.is_short() && !self.is_full
+    }
 }
 
 /// What sets a space limit. Variants are only ever appended.

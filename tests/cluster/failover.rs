@@ -157,6 +157,14 @@ async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed
     })
     .await;
 
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let with_hung = format!("{},{endpoints}", hung.local_addr().expect("an address"));
+    eventually("an endpoint that hangs does not hide the lost quorum", async || {
+        let get = chainfire(&["--endpoints", &with_hung, "--timeout", "1s", "get", "before"]);
+        String::from_utf8_lossy(&get.stderr).contains("no quorum: 1 of 3 voters").then_some(())
+    })
+    .await;
+
     cluster.nodes[(leader + 1) % 3].restart();
     client.put("again", "3").await.expect("the quorum is restored");
     let pair = client.get("before").await.expect("the quorum is restored");

@@ -238,6 +238,7 @@ async fn the_console_is_served_without_authentication_and_contains_no_data() {
     let tag = page.value("etag").expect("a tag");
     assert_eq!(open("/ui/", &[("if-none-match", tag)]).await.status, 304);
     assert_eq!(open("/ui", &[]).await.value("location"), Some("/ui/"));
+    assert_eq!(open("/", &[]).await.value("location"), Some("/ui/"));
     let cluster = open("/ui/cluster.json", &[]).await.expect_ok().json();
     assert_eq!(cluster, json!({"cluster_name": "chainfire", "authentication": true}));
     assert_eq!(open("/ui/nothing", &[]).await.status, 404);

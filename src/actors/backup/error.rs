@@ -14,6 +14,12 @@ pub enum BackupError {
     UnusableDirectory { path: PathBuf, source: io::Error },
     #[error("backup.command {} cannot be run: {source}{}", command.display(), hint(command))]
     UnusableCommand { command: PathBuf, source: io::Error },
+    #[error(
+        "another backup would take the store's space: backup.directory is on the data disk, where \
+         backups take {} MiB; move it to another disk, or delete old backups and lower backup.keep",
+        .backups_bytes.div_ceil(1 << 20)
+    )]
+    NeedsStoreSpace { backups_bytes: u64 },
     #[error(transparent)]
     Export(#[from] RequestError),
     #[error("{}: {source}", path.display())]

@@ -9,7 +9,7 @@
 use std::error::Error;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -162,6 +162,18 @@ impl Files {
 
     fn marker(&self) -> PathBuf {
         self.directory.join(format!(".{}pending", self.prefix))
+    }
+
+    /// Returns the size of this node's backups, if they are on the same file system as its data.
+    pub(super) fn bytes_on_data_disk(&self) -> Option<u64> {
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        if device(&self.directory)? != device(&self.data_dir)? {
+            return None;
+        }
+        let names = self.list(FINISHED).unwrap_or_default();
+        let files =
+            names.iter().filter_map(|(name, _)| fs::metadata(self.directory.join(name)).ok());
+        Some(files.map(|file| file.len()).sum())
     }
 
     /// Adds a backup. Removes expired backups, and unfinished files left by a crash.

@@ -13,7 +13,7 @@
 //! # On failure
 //! An unusable directory or command never stops the node, which the cluster may need for its
 //! quorum. Both are checked at startup and then every minute. The log, the metrics and `doctor`
-//! report any problem.
+//! report any problem. A backup that would take space that the store needs is not written.
 
 mod catalog;
 mod error;
@@ -242,6 +242,11 @@ impl Backups {
 
     async fn take(&self) -> Result<PathBuf, BackupError> {
         let (snapshots, has_command) = (&self.handles.snapshot, self.config.command.is_some());
+        if let Some(backups_bytes) = self.on_disk(Files::bytes_on_data_disk).await
+            && self.handles.raft.backup_missing_bytes(backups_bytes) > 0
+        {
+            return Err(BackupError::NeedsStoreSpace { backups_bytes });
+        }
         let export = snapshots.open_export().await?;
         self.on_disk(move |files| files.set_pending(has_command)).await?;
         let add = move |files: &Files| {

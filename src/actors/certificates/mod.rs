@@ -70,7 +70,10 @@ impl ChildActor for CertificatesActor {
     fn handle(&mut self, message: CertificatesMessage) {
         match message {
             CertificatesMessage::Tick => self.read(),
-            CertificatesMessage::Reload(_slot) => self.is_reload_due = true,
+            CertificatesMessage::Reload(_slot) => {
+                assert!(!crate::failpoint::fails_on_reload(), "asked to fail");
+                self.is_reload_due = true;
+            }
             CertificatesMessage::Read(listeners) => self.listeners = listeners,
             #[cfg(test)]
             CertificatesMessage::Panic => panic!("asked to fail"),
@@ -172,7 +175,10 @@ impl TlsListener {
         metrics.tls_certificate(self.listener, not_after);
         if not_after < clock::wall().as_secs() {
             let listener = self.listener;
-            tracing::warn!(listener, "the certificate has expired: replace its file");
+            tracing::warn!(
+                listener,
+                "the certificate has expired, or an issuer or CA has: replace it"
+            );
         }
     }
 }

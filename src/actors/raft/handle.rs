@@ -256,6 +256,23 @@ impl RaftHandle {
         self.parts.writes.missing_space()
     }
 
+    /// Returns the free space of this member's disk, in bytes.
+    pub(crate) fn disk_free_bytes(&self) -> u64 {
+        self.parts.engine.state().space(0).free_bytes
+    }
+
+    /// Returns how much space a backup lacks on this member's disk, where earlier ones take
+    /// `backups_bytes`. A backup is no larger than the state.
+    pub(in crate::actors) fn backup_missing_bytes(&self, backups_bytes: u64) -> u64 {
+        let space = self.parts.engine.state().space(0);
+        let stored = space.stored_bytes;
+        stored.saturating_sub(crate::storage::budget::backup_max(
+            &space.budget,
+            stored,
+            backups_bytes,
+        ))
+    }
+
     /// Returns the least space limit that a new member must have.
     pub(in crate::actors) fn limit_required(&self) -> u64 {
         self.parts.writes.limit_required()

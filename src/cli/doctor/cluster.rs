@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::finding::Finding;
 use super::survey::Survey;
-use super::{health, members};
+use super::{health, members, space};
 use crate::types::{ActorFailure, ActorHealth, KeyRecord, Member, NodeId, NodeStatus};
 
 /// A member that has more unapplied entries than this is lagging.
@@ -15,8 +15,6 @@ const LAG_MAX: u64 = 2_000;
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2);
 /// Beyond this clock skew, signatures are rejected.
 const CLOCK_SKEW_REJECTED: Duration = Duration::from_secs(15 * 60);
-/// A member that uses more than this percentage of its space is nearly full.
-const SPACE_USED_MAX: u64 = 80;
 /// An actor whose last failure is older than this many seconds counts as recovered.
 const FAILURE_AGE_MAX: u64 = 3_600;
 /// An access key that expires within this time should be replaced now.
@@ -29,7 +27,8 @@ pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
     findings.extend(survey.members.iter().filter_map(address));
     // These checks need the status of at least one member.
     if !statuses.is_empty() {
-        findings.extend([versions(&statuses), lag(&statuses, &survey.lagging), space(&statuses)]);
+        findings.extend([versions(&statuses), lag(&statuses, &survey.lagging)]);
+        findings.extend(space::examine(survey));
         findings.push(clocks(&statuses, survey.now, survey.took));
     }
     findings.extend(actors(&survey.actors));
@@ -135,38 +134,6 @@ fn lag(statuses: &[&NodeStatus], lagging: &BTreeSet<NodeId>) -> Finding {
     }
 }
 
-fn space(statuses: &[&NodeStatus]) -> Finding {
-    let used = |status: &NodeStatus| {
-        let space = status.space;
-        // A full disk has a limit of zero.
-        space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes).unwrap_or(100)
-    };
-    let Some(fullest) = statuses.iter().max_by_key(|status| used(status)) else {
-        return Finding::ok("space", "unknown");
-    };
-    let is_reported = |status: &&&NodeStatus| {
-        let is_low =
-            status.space.is_full || status.space.is_short() || used(status) > SPACE_USED_MAX;
-        is_low || status.node_id == fullest.node_id
-    };
-    let named = statuses.iter().filter(is_reported);
-    let found = named.map(|status| format!("{} uses {}% of its space", status.name, used(status)));
-    let found = Vec::from_iter(found).join("; ");
-    let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (/usr/share/doc/chainfire/operations/run.md)";
-    if statuses.iter().any(|status| status.space.is_full) {
-        let advice = "delete keys, compact and defragment, or raise the limit that 'chainfire alarm list' names";
-        return Finding::failed("space", format!("{found}, and writes are refused"), advice);
-    }
-    if statuses.iter().any(|status| status.space.is_short()) {
-        let advice = "free space on its disk, or it will fall behind";
-        return Finding::failed("space", found, advice);
-    }
-    match used(fullest) > SPACE_USED_MAX {
-        true => Finding::warning("space", found, advice),
-        false => Finding::ok("space", found),
-    }
-}
-
 /// Compares the members' clocks with this machine's. Each was read at an unknown time between `now`
 /// and `now + took`, so only the distance from that interval counts.
 fn clocks(statuses: &[&NodeStatus], now: Duration, took: Duration) -> Finding {
@@ -261,6 +228,7 @@ mod tests {
             unreached: BTreeSet::new(),
             lagging: BTreeSet::new(),
             unserved: Default::default(),
+            conditions: Default::default(),
             joins: Vec::new(),
             actors: Vec::new(),
             health: Ok(Vec::new()),
@@ -352,7 +320,7 @@ mod tests {
                 Warning,
                 "n2 uses 90% of its space; n3 uses",
             ),
-            (|it| change(it, 2, |it| it.space.limit_bytes = 0), Failed, "n3 uses 100% of"),
+            (|it| change(it, 2, |it| it.space.limit_bytes = 0), Failed, "n3 has too little free"),
         ];
         for (inject, level, text) in cases {
             let mut survey = healthy();
@@ -361,6 +329,35 @@ mod tests {
             let is_expected = |it: &Finding| it.level == level && it.found.starts_with(text);
             assert!(findings.iter().any(is_expected), "{text}: {findings:#?}");
         }
+    }
+
+    #[test]
+    fn a_full_disk_that_the_quorum_needs_is_blamed_and_the_leader_is_not() {
+        use crate::types::conditions::Conditions;
+        use crate::types::space::{SpaceCause, SpaceLimit};
+
+        let mut survey = healthy();
+        survey.each[1].1 = Err(Failure::NoEndpoint.into());
+        change(&mut survey, 0, |it| (it.space.limit_bytes, it.space.is_full) = (4, true));
+        change(&mut survey, 2, |it| it.space.limit_bytes = 0);
+        let space_limits = vec![SpaceLimit { bytes: 4, node_id: 3, cause: SpaceCause::Disk }];
+        survey.conditions = [
+            (1, Conditions { space_limits, ..Conditions::default() }),
+            (3, Conditions { disk_free_bytes: Some(4 << 20), ..Conditions::default() }),
+        ]
+        .into();
+        let findings = examine(&survey);
+        let of = |check: &str| {
+            let named = findings.iter().filter(|it| it.check == check);
+            Vec::from_iter(named.map(|it| (it.level, &it.found[..])))
+        };
+        let quorum = "2 of 3 voters reachable, 2 required; 1 without disk space";
+        assert_eq!(of("quorum"), [(Level::Failed, quorum)]);
+        let space = [
+            "n3 has 4 MiB free on its disk, and other files take the rest",
+            "writes are refused, because the quorum needs the disk of n3",
+        ];
+        assert_eq!(of("space"), space.map(|found| (Level::Failed, found)));
     }
 
     #[test]

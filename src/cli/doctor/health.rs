@@ -124,7 +124,11 @@ fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) ->
         _ => format!("the {listener} certificate of {name} expires in {}", format_duration(left)),
     };
     match left < CERTIFICATE_SECONDS_MIN {
-        true => Finding::failed("certificate", found, "replace its files; the node reloads them"),
+        true => {
+            let advice = "this is the earliest end in its chain and its CA file: replace or remove \
+                          that certificate; the node reloads the files";
+            Finding::failed("certificate", found, advice)
+        }
         false => Finding::ok("certificate", found),
     }
 }

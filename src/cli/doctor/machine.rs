@@ -13,9 +13,8 @@ use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::clock::monotonic;
 use crate::entropy;
+use crate::storage::budget::margin;
 
-/// With less free space than this, writes will soon be rejected.
-const FREE_BYTES_MIN: u64 = 1 << 30;
 /// A median fsync latency of at least this makes every write slow.
 const SYNC_SLOW: Duration = Duration::from_millis(10);
 /// A median fsync latency of at least this causes elections.
@@ -37,7 +36,8 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
         }
     });
     if let Ok(disk) = rustix::fs::statvfs(data_dir) {
-        findings.push(free(disk.f_bavail.saturating_mul(disk.f_frsize)));
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        findings.push(free(bytes(disk.f_bavail), bytes(disk.f_blocks)));
     }
     findings.push(modes(data_dir));
     if let fenced = data_dir.join(crate::storage::names::ETCD_FENCED)
@@ -85,9 +85,10 @@ fn disk(time: Duration) -> Finding {
     }
 }
 
-fn free(bytes: u64) -> Finding {
+/// Applies the limit that the node itself uses, so that the two agree.
+fn free(bytes: u64, total_bytes: u64) -> Finding {
     let found = format!("{} MiB available", bytes >> 20);
-    match bytes < FREE_BYTES_MIN {
+    match bytes < margin(total_bytes) {
         true => Finding::failed("free space", found, "free disk space, or writes will be refused"),
         false => Finding::ok("free space", found),
     }
@@ -136,7 +137,8 @@ mod tests {
         for (milliseconds, level) in [(1, Level::Ok), (10, Level::Warning), (200, Level::Failed)] {
             assert_eq!(disk(Duration::from_millis(milliseconds)).level, level);
         }
-        assert_eq!((free(1 << 20).level, free(1 << 40).level), (Level::Failed, Level::Ok));
+        let levels = [1 << 20, 200 << 20].map(|bytes| free(bytes, 256 << 20).level);
+        assert_eq!(levels, [Level::Failed, Level::Ok]);
         let directory = tempfile::tempdir().unwrap();
         let found = |check: &str| {
             let all = examine(directory.path());

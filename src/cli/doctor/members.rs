@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::finding::Finding;
+use super::space::cannot_write;
 use super::survey::{EndpointStatus, Survey, responding};
 use crate::client::Error;
 use crate::types::{Distrust, JoinPhase, Member, MemberRole, NodeStatus};
@@ -59,8 +60,20 @@ fn quorum(survey: &Survey) -> Finding {
         let advice = "check their logs, and that they reach each other's peer addresses";
         return Finding::failed("quorum", format!("{found}; no leader"), advice);
     }
-    let lagging = voters().filter(counts).filter(|it| survey.lagging.contains(&it.id)).count();
-    match (reachable - needed).saturating_sub(lagging) {
+    let is_full =
+        |member: &&Member| survey.status_of(member).is_some_and(|(_, it)| cannot_write(survey, it));
+    let full = voters().filter(counts).filter(is_full).count();
+    let found = if full > 0 { format!("{found}; {full} without disk space") } else { found };
+    if reachable - full < needed {
+        let advice = "free space on their disks, or start the other voters";
+        return Finding::failed("quorum", found, advice);
+    }
+    let lagging = voters().filter(counts).filter(|it| !is_full(it));
+    let lagging = lagging.filter(|it| survey.lagging.contains(&it.id)).count();
+    match (reachable - full - needed).saturating_sub(lagging) {
+        0 if full > 0 => {
+            Finding::warning("quorum", found, "free space there: one more failure stops writes")
+        }
         0 if lagging > 0 => {
             let advice = "wait until all voters have caught up: a failure now can pause writes";
             Finding::warning("quorum", format!("{found}; {lagging} lagging"), advice)
@@ -208,8 +221,15 @@ fn non_member(survey: &Survey, (address, status): &EndpointStatus) -> Option<Fin
     }
     let ours = responding(&survey.each).filter_map(|(_, status)| survey.member_of(status));
     let ours = Vec::from_iter(BTreeSet::from_iter(ours.map(|it| &it.name[..]))).join(", ");
-    let found = format!("{name} ({address}) belongs to another cluster than {ours}: {cluster_id}");
-    let advice = "correct --endpoints. If these nodes should be one cluster, stop their clients, \
-                  save a snapshot of each, and restore all with the same --initial-cluster and token";
+    let theirs = survey.member_statuses().map(|(_, it)| it.revision).max().unwrap_or(0);
+    let found = format!(
+        "{name} ({address}) belongs to another cluster than {ours}: {cluster_id}; its revision is \
+         {}, and theirs is {theirs}",
+        status.revision
+    );
+    let advice = "correct --endpoints. After a restore, the cluster with the lower revision is the \
+                  old one: run 'chainfire --endpoints OLD read-only on', and stop its nodes. If \
+                  these nodes should be one cluster, stop their clients, save a snapshot of each, \
+                  and restore all with the same --initial-cluster and token";
     Some(Finding::failed("cluster", found, advice))
 }

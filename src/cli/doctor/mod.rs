@@ -9,6 +9,7 @@ mod health;
 #[cfg(feature = "server")]
 mod machine;
 mod members;
+mod space;
 mod survey;
 mod warnings;
 
@@ -85,6 +86,9 @@ pub(super) async fn run(
     }
     if findings.iter().any(|finding| finding.check == "archive") {
         findings.retain(|finding| finding.advice != health::NO_BACKUPS);
+    }
+    if findings.iter().any(|finding| finding.check == "space" && finding.level != Level::Ok) {
+        findings.retain(|finding| finding.check != "free space" || finding.level != Level::Ok);
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     show(global, &findings, terminal)?;

@@ -8,9 +8,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
+use crate::cli::status::conditions_at;
 use crate::client::{Client, Cluster, Error, Failure};
 use crate::clock;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::conditions::Conditions;
 use crate::types::member_health::MemberHealth;
 use crate::types::{
     ActorHealth, ClusterId, JoinStatus, KeyRecord, Member, MemberRole, NodeId, NodeRole, NodeStatus,
@@ -44,6 +46,8 @@ pub(super) struct Survey {
     pub(super) unserved: BTreeMap<NodeId, String>,
     /// The members that did not reach the highest applied index in time.
     pub(super) lagging: BTreeSet<NodeId>,
+    /// The conditions of the members that report them.
+    pub(super) conditions: BTreeMap<NodeId, Conditions>,
     /// Empty without a leader.
     pub(super) joins: Vec<JoinStatus>,
     /// The health of the actors by member name, for the members that report it.
@@ -90,13 +94,14 @@ impl Survey {
 /// Surveys the cluster. Fails only if no endpoint responds.
 pub(super) async fn survey(global: &GlobalOptions) -> Result<Survey, CommandError> {
     let mut survey = find_members(global).await.map_err(|it| it.explained(&global.rejections))?;
-    let (health, unreached, lagging, calls, actors, keys) = tokio::join!(
+    let (health, unreached, lagging, calls, actors, keys, conditions) = tokio::join!(
         health(global, &survey),
         unreached(global, &survey),
         lagging(global, &survey),
         call_leader(global, &survey),
         actors(global, &survey),
         keys(global, &survey),
+        Box::pin(conditions(global, &survey)),
     );
     for (node, call) in calls {
         match call {
@@ -107,7 +112,7 @@ pub(super) async fn survey(global: &GlobalOptions) -> Result<Survey, CommandErro
             Err(_) => {}
         }
     }
-    Ok(Survey { health, unreached, lagging, actors, keys, ..survey })
+    Ok(Survey { health, unreached, lagging, actors, keys, conditions, ..survey })
 }
 
 /// Returns a survey with only the members and their statuses. The statuses are requested
@@ -151,6 +156,7 @@ async fn find_members(global: &GlobalOptions) -> Result<Survey, CommandError> {
         unreached: BTreeSet::new(),
         unserved: BTreeMap::new(),
         lagging: BTreeSet::new(),
+        conditions: BTreeMap::new(),
         joins: Vec::new(),
         actors: Vec::new(),
         health: Ok(Vec::new()),
@@ -233,6 +239,13 @@ async fn actors(global: &GlobalOptions, survey: &Survey) -> Vec<(String, Vec<Act
     let requests = current.map(async |(address, status)| {
         let (_, actors) = client(global, address).ok()?.cluster().actors_of_each().await.pop()?;
         Some((status.name.clone(), actors.ok()?))
+    });
+    join_all(requests).await.into_iter().flatten().collect()
+}
+
+async fn conditions(global: &GlobalOptions, survey: &Survey) -> BTreeMap<NodeId, Conditions> {
+    let requests = survey.member_statuses().map(async |(address, status)| {
+        Some((status.node_id, conditions_at(global, address, status).await?))
     });
     join_all(requests).await.into_iter().flatten().collect()
 }

@@ -4,18 +4,24 @@
 //! store, which may be that store's only copy. The leader also reports unfinished changes of peer
 //! addresses.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 
 use super::finding::Finding;
 use super::survey::{Survey, client};
 use crate::cli::global::GlobalOptions;
 use crate::client::{Error, Failure};
-use crate::types::NodeRole;
 use crate::types::archive::ArchiveStatus;
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
-use crate::types::space::MissingSpace;
+use crate::types::{NodeRole, RateSample};
+
+/// The threshold of the alert `ChainfireSlowLogCommit`.
+const LOG_WRITE_SLOW: Duration = Duration::from_millis(100);
+/// How many of a member's samples count as recent. They cover five minutes, as that alert does.
+const RATE_SAMPLES_MAX: usize = 10;
 
 pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Finding> {
     let current = survey.member_statuses().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
@@ -57,7 +63,10 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             .map(|it| (name, is_leader, it.archive.clone()));
         let incidents = conditions.iter().flat_map(|it| &it.archive_incidents);
         let incidents = Vec::from_iter(incidents.map(|incident| of_incident(name, incident)));
-        let disk = conditions.as_ref().and_then(|it| of_missing_space(name, it.missing_space));
+        let symptoms = conditions.iter().flat_map(|it| &it.symptoms);
+        let symptoms = Vec::from_iter(symptoms.map(|symptom| of_symptom(name, symptom)));
+        let rates = client.cluster().rates_of_each().await.pop().and_then(|(_, it)| it.ok());
+        let disk = rates.and_then(|samples| of_rates(name, &samples));
         let conditions = conditions
             .filter(|_| is_leader)
             .map(|it| of_conditions(&it, survey))
@@ -70,7 +79,7 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
             )
         });
         let findings = backups.into_iter().chain(disk).chain(trust).chain(moves).chain(conditions);
-        Some((archive, findings.chain(incidents).chain(failure)))
+        Some((archive, findings.chain(incidents).chain(symptoms).chain(failure)))
     });
     let (archives, findings): (Vec<_>, Vec<_>) =
         join_all(checks).await.into_iter().flatten().unzip();
@@ -81,19 +90,20 @@ pub(super) async fn collect(global: &GlobalOptions, survey: &Survey) -> Vec<Find
         .collect()
 }
 
-fn of_missing_space(name: &str, missing: MissingSpace) -> Option<Finding> {
-    let needs = |bytes: u64| format!("{name} needs {} MiB more", bytes.div_ceil(1 << 20));
-    let advice = "free that much space on its disk, or delete keys";
-    match (missing.replication_bytes, missing.maintenance_bytes) {
-        (0, 0) => None,
-        (0, bytes) => {
-            let found = needs(bytes) + " for a snapshot, a defragmentation or a large delete";
-            Some(Finding::warning("space", found, advice))
-        }
-        (bytes, _) => {
-            Some(Finding::failed("space", needs(bytes) + " to follow the leader", advice))
-        }
-    }
+/// Reports a slow disk, by the latest recent sample in which the member wrote its log.
+fn of_rates(name: &str, samples: &[RateSample]) -> Option<Finding> {
+    let recent = samples.iter().rev().take(RATE_SAMPLES_MAX);
+    let micros = recent.map(|sample| sample.sync_p99_us).find(|micros| *micros > 0)?;
+    let took = Duration::from_micros(micros.into());
+    let found = format!("{name} takes {took:.0?} to write its log (p99)");
+    let advice = "writes wait for a majority of the disks: check what else uses this one";
+    (took > LOG_WRITE_SLOW).then(|| Finding::warning("slow disk", found, advice))
+}
+
+fn of_symptom(name: &str, symptom: &str) -> Finding {
+    let found = format!("{name} {symptom}").replace(char::is_control, " ");
+    let advice = "see that alert in /usr/share/doc/chainfire/operations/alerts.md";
+    Finding::warning("node", found, advice)
 }
 
 fn of_incident(name: &str, incident: &str) -> Finding {
@@ -142,4 +152,21 @@ fn of_conditions(conditions: &Conditions, survey: &Survey) -> Vec<Finding> {
         )
     });
     awaited.chain(read_only).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_slow_until_it_has_written_quickly() {
+        let found = |micros: &[u32]| {
+            let sample = |micros: &u32| RateSample { sync_p99_us: *micros, ..Default::default() };
+            of_rates("b", &Vec::from_iter(micros.iter().map(sample))).map(|it| it.found)
+        };
+        let slow = Some("b takes 700ms to write its log (p99)");
+        assert_eq!(found(&[900, 700_000, 0]).as_deref(), slow);
+        assert_eq!(found(&[700_000, 900]), None);
+        assert_eq!(found(&[]), None);
+    }
 }

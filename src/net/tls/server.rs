@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use super::files::{TlsFileError, TlsServerFiles, authorities, unfit};
+use super::files::{TlsFileError, TlsServerFiles, authorities, certificates, unfit};
 use super::verifier::Verifier;
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error, validity};
 use crate::auth::IfExposed;
@@ -133,8 +133,8 @@ impl TlsServer {
         )
     }
 
-    /// Returns the expiry time of the served certificate in Unix seconds, or `None` if it cannot be
-    /// parsed.
+    /// Returns the earliest expiry in the served chain and the CA file, in Unix seconds, or `None`
+    /// if none can be parsed.
     pub fn not_after(&self) -> Option<u64> {
         self.state.current.read().unwrap_or_else(PoisonError::into_inner).not_after
     }
@@ -201,8 +201,10 @@ async fn drain(mut socket: TcpStream) -> io::Result<()> {
 fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, TlsFileError> {
     let (chain, key) =
         files.identity.read(policy.map_or(IfExposed::Refuse, |_| IfExposed::Warn))?;
-    let not_after = chain.first().and_then(|certificate| validity::not_after(certificate));
     let clients = files.client_ca.as_deref().map(|ca| client_verifier(ca, policy)).transpose()?;
+    // The verifier has accepted the file, and under etcd's policy it may accept more than this does.
+    let trusted = files.client_ca.as_deref().and_then(|ca| certificates(ca).ok());
+    let not_after = validity::earliest_end(&chain, &trusted.unwrap_or_default());
     let configs = for_versions(|versions| {
         config(files, policy, clients.clone(), versions, chain.clone(), key.clone_key())
     })?;

@@ -3,6 +3,8 @@
 //! Only that field is decoded. `x509_cert::Certificate` refuses certificates that rustls serves,
 //! such as those with a serial number of more than 21 bytes or a start before 1970.
 
+use std::collections::BTreeMap;
+
 use x509_cert::der::{AnyRef, Decode, SliceReader, Tag, Tagged};
 use x509_cert::time::Time;
 
@@ -15,6 +17,25 @@ pub(super) fn not_after(certificate: &[u8]) -> Option<u64> {
     let mut times = SliceReader::new(validity.value()).ok()?;
     let _not_before = AnyRef::decode(&mut times).ok()?;
     Some(Time::decode(&mut times).ok()?.to_unix_duration().as_secs())
+}
+
+/// Returns the earliest expiry in a chain and among the trusted CAs. Of several certificates of one
+/// CA, only the one that lasts longest counts.
+pub(super) fn earliest_end<C: AsRef<[u8]>>(chain: &[C], authorities: &[C]) -> Option<u64> {
+    let mut by_subject = BTreeMap::new();
+    for authority in authorities.iter().map(C::as_ref) {
+        let end = by_subject.entry(subject(authority)).or_insert(None);
+        *end = not_after(authority).max(*end);
+    }
+    let chain = chain.iter().map(|certificate| not_after(certificate.as_ref()));
+    chain.chain(by_subject.into_values()).flatten().min()
+}
+
+/// Returns the encoded subject of a certificate, which follows its validity.
+fn subject(certificate: &[u8]) -> Option<Vec<u8>> {
+    let fields = signed_fields(certificate)?;
+    let subject = fields.iter().filter(|field| field.tag() == Tag::Sequence).nth(3)?;
+    Some(subject.value().to_vec())
 }
 
 /// Returns the fields of the signed part of a certificate or a revocation list.
@@ -54,6 +75,15 @@ mod tests {
             assert!(x509_cert::Certificate::from_der(certificate.der()).is_err());
             assert_eq!(not_after(certificate.der()), Some(1_898_812_800));
         }
+    }
+
+    #[test]
+    fn an_issuer_or_a_ca_that_expires_first_sets_the_end() {
+        let (early, late) = (certificate(2030), certificate(2060));
+        let (early, late, end) = (&early[..], &late[..], not_after(&early));
+        assert_eq!(earliest_end(&[late, early], &[]), end);
+        assert_eq!(earliest_end(&[late], &[early]), end);
+        assert_eq!(earliest_end(&[late], &[early, late]), not_after(late), "the CA was renewed");
     }
 
     #[test]

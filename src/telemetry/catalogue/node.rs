@@ -7,6 +7,8 @@ use super::metric::{Metric, counter, declare, gauge};
 declare! {
     BUILD_INFO[version] = gauge("chainfire_build_info", Unit::Count)
         "Always 1. The label has the release.";
+    CLUSTER_INFO[cluster_id] = gauge("chainfire_cluster_info", Unit::Count)
+        "Always 1. The label has the ID of this node's cluster.";
     MAILBOX_DEPTH[actor] = gauge("chainfire_mailbox_depth", Unit::Count)
         "Messages queued in an actor's mailbox.";
     ACTOR_RESTARTS[actor] = counter("chainfire_actor_restarts_total")

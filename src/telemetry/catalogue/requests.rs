@@ -20,7 +20,7 @@ declare! {
     CLEAR_TEXT[listener] = gauge("chainfire_clear_text", Unit::Count)
         "1 if other machines can reach the listener without TLS.";
     TLS_NOT_AFTER[listener] = gauge("chainfire_tls_certificate_not_after_seconds", Unit::Seconds)
-        "Expiry of the listener's certificate, in Unix time.";
+        "Earliest expiry in the listener's certificate chain and CA file, in Unix time.";
     TLS_RELOADS[listener, outcome] = counter("chainfire_tls_reloads_total")
         "Certificate reloads: ok, or failed with the old certificate kept.";
     ACCESS_KEY_ENDS[] = gauge("chainfire_access_key_ends_seconds", Unit::Seconds)

@@ -8,11 +8,11 @@
 use tokio::time::Instant;
 
 use super::addresses::update_addresses;
-use super::removal;
-use super::rules::Change;
+use super::rules::{Change, RuleError};
 use super::voters::{
     change, check, member, refused, successor, transfer_leadership_from, unavailable,
 };
+use super::{probe, removal};
 use crate::actors::membership::context::{CHANGE_TIMEOUT, MembershipContext, propose};
 use crate::actors::raft::MembershipChange;
 use crate::machine::StateView as _;
@@ -241,6 +241,9 @@ async fn move_leader(
         None => successor(context, me).await?,
     };
     if to != me {
+        if probe::status(context, to).await.is_some_and(|it| it.space.is_crowded_out()) {
+            return Err(RuleError::DiskFull(to).into());
+        }
         check(context, Change::Lead(to), false).await?;
         if !context.members.hand_over_to(to, deadline.min(Instant::now() + CHANGE_TIMEOUT)).await {
             return Err(unavailable("the member did not take over leadership"));

@@ -29,6 +29,9 @@ pub(super) struct Roles {
     pub(super) leaving: BTreeSet<NodeId>,
 }
 
+/// A disk holds three copies of the state, and the log and the margins take less than a fourth.
+const DISK_PER_STATE_BYTE: u64 = 4;
+
 /// The reason for rejecting a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RuleError {
@@ -51,13 +54,17 @@ pub(super) enum RuleError {
     NotAVoter(NodeId),
     #[error("member {0} is unreachable or untrusted, or cannot write; see 'chainfire doctor'")]
     CannotLead(NodeId),
+    #[error("member {0} cannot write, because its disk is full; free space there first")]
+    DiskFull(NodeId),
     #[error("no voter would be left; a cluster needs at least one")]
     NoVoter,
     #[error(transparent)]
     UnlessForced(#[from] Refusal),
     #[error(
         "node {node} is too small for the data: its disk and its quota allow {limit_bytes} bytes, \
-         and the store uses {used_bytes}; give it more space, or delete keys and compact"
+         and the store uses {used_bytes}; give it a larger quota or an empty disk of at least \
+         {} bytes, or delete keys and compact",
+        .used_bytes.saturating_mul(DISK_PER_STATE_BYTE)
     )]
     TooSmall { node: NodeId, limit_bytes: u64, used_bytes: u64 },
 }

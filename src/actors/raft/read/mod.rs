@@ -61,7 +61,11 @@ impl Reads {
             self.engine.trust().check_serves()
         };
         let outcome = with_deadline(deadline, pin!(fresh)).await;
-        outcome.ok_or_else(|| RequestError::Unavailable { reason: reason.to_owned() })?
+        outcome.ok_or_else(|| {
+            let full = "this member is behind the leader, because its disk is full";
+            let reason = if self.replication.pause().is_some() { full } else { reason };
+            RequestError::Unavailable { reason: reason.to_owned() }
+        })?
     }
 
     /// Confirms this node's leadership and returns the read index. Peers' requests arrive here, and

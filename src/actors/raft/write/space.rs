@@ -77,6 +77,7 @@ impl Writes {
         let state = self.engine.state();
         let (mut registry, mut unrecorded) = (state.node_registry(), SpaceReports::new());
         let mut warned: Option<Instant> = None;
+        let mut was_paused = false;
         loop {
             server.update();
             registry.mark_unchanged();
@@ -94,6 +95,10 @@ impl Writes {
                     missing_bytes,
                     "too little disk space for a snapshot, a defragmentation or a large delete"
                 );
+            }
+            let is_paused = self.replication.pause().is_some();
+            if std::mem::replace(&mut was_paused, is_paused) && !is_paused {
+                tracing::info!("there is space again; following the leader");
             }
             unrecorded = self.unrecorded_reports().await;
             self.note_reports(&unrecorded);
@@ -183,9 +188,14 @@ impl Writes {
 
     /// Returns how much space to free on this member's disk.
     pub fn missing_space(&self) -> MissingSpace {
+        let space = self.engine.state().space(0);
         MissingSpace {
             replication_bytes: self.replication.pause().map_or(0, |pause| pause.missing_bytes),
-            maintenance_bytes: self.engine.state().space(0).budget.maintenance_missing,
+            // A released reserve takes its part of whatever is freed.
+            maintenance_bytes: match space.budget.maintenance_missing {
+                0 => 0,
+                bytes => bytes + space.reserve_missing,
+            },
         }
     }
 

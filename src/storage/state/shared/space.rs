@@ -41,6 +41,10 @@ pub struct Space {
     /// What counts against the limit. Tombstones at the compact revision do not: only a later write
     /// lets compaction remove them, so they must not prevent that write.
     pub used_bytes: u64,
+    /// The free space of the disk.
+    pub(crate) free_bytes: u64,
+    /// What the reserve file takes when it is created again.
+    pub(crate) reserve_missing: u64,
 }
 
 impl Measured {
@@ -107,6 +111,8 @@ fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, 
         stored_bytes: usage.state_used,
         history_bytes,
         used_bytes: usage.state_used.saturating_sub(tombstone_bytes),
+        free_bytes: usage.free,
+        reserve_missing: budget::margin(usage.total).saturating_sub(usage.fixed_files),
     })
 }
 
