@@ -283,11 +283,11 @@ tests:
         values: 100x100
       - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="replication"}
         values: 16777216x100
-      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="replication"}
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="replication"}
         values: 0x100
       - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
         values: 16777216x100
-      - series: chainfire_disk_missing_bytes{job="chainfire", instance="b", purpose="maintenance"}
+      - series: chainfire_disk_missing_bytes{job="chainfire", instance="a", purpose="maintenance"}
         values: 0x100
       - series: chainfire_no_space{job="chainfire", instance="a"}
         values: 1x100

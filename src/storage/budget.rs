@@ -271,11 +271,11 @@ pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
 /// Returns the size of the largest backup that may be added to the disk of a state of `used` bytes.
 /// `backups` is the size of those that are there already.
 ///
-/// The state keeps the space for its maintenance and for its log. It also keeps the space to grow to
-/// its capacity, or half of what it shares with the backups if that is less.
+/// The state keeps the space for its maintenance and for its log. It also keeps the space to grow
+/// to its capacity, or half of what it shares with the backups if that is less.
 pub(crate) fn backup_max(budget: &Budget, used: u64, backups: u64) -> u64 {
     let growth = budget.capacity.min(budget.disk_limit.saturating_add(backups) / 2);
-    let kept = growth.max(maintenance_bytes(used)).saturating_add(budget.log_max);
+    let kept = growth.max(maintenance_bytes(used)).saturating_add(2 * budget.log_max);
     // The disk limit includes the state's free pages, which a backup cannot use.
     budget.disk_limit.saturating_sub(kept).min(budget.writable / 2)
 }

@@ -320,7 +320,7 @@ mod tests {
                 Warning,
                 "n2 uses 90% of its space; n3 uses",
             ),
-            (|it| change(it, 2, |it| it.space.limit_bytes = 0), Failed, "n3 has too little free"),
+            (|it| change(it, 2, |it| it.space.limit_bytes = 0), Failed, "n3 has too little space"),
         ];
         for (inject, level, text) in cases {
             let mut survey = healthy();

@@ -100,7 +100,8 @@ fn state(survey: &Survey, member: &Member) -> Option<Finding> {
     };
     if !status.untrusted.is_empty() {
         let reasons = Vec::from_iter(status.untrusted.iter().map(Distrust::name)).join(", ");
-        let advice = "it repairs itself from its peers; if this persists, see /usr/share/doc/chainfire/operations/repair.md";
+        let advice = "it repairs itself from its peers; if this persists, see \
+                      /usr/share/doc/chainfire/operations/repair.md";
         return Some(Finding::failed("data", format!("{name} is untrusted: {reasons}"), advice));
     }
     let isolation = if survey.unreached.contains(id) {

@@ -23,6 +23,7 @@ use self::survey::{Survey, survey};
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::terminal::Terminal;
+use crate::client::{Error, Failure};
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::ImportRequest;
@@ -62,6 +63,10 @@ pub(super) async fn run(
             let import = unfinished_import(global, &surveyed).await;
             let warnings = warnings::collect(global, &surveyed).await;
             examine(&surveyed).into_iter().chain(import).chain(warnings).collect()
+        }
+        Err(error @ CommandError::Client(Error::Failed(Failure::Overloaded))) => {
+            let advice = "slow the clients, or raise limits.node_requests_max";
+            vec![Finding::failed("cluster", error.line(), advice)]
         }
         Err(error) => {
             let is_local = matches!(error, CommandError::Credentials(_) | CommandError::Tls(_));

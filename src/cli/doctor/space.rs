@@ -42,7 +42,7 @@ fn disk(survey: &Survey, status: &NodeStatus) -> Option<Finding> {
         return None;
     }
     let free = survey.conditions.get(&status.node_id).and_then(|it| it.disk_free_bytes);
-    let free = free.map_or("too little".to_owned(), |bytes| format!("{} MiB", bytes >> 20));
+    let free = free.map_or("too little space".to_owned(), |bytes| format!("{} MiB", bytes >> 20));
     let mut found = format!("{} has {free} free on its disk", status.name);
     if is_shared {
         found += ", and other files take the rest";

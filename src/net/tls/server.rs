@@ -202,7 +202,7 @@ fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, Tl
     let (chain, key) =
         files.identity.read(policy.map_or(IfExposed::Refuse, |_| IfExposed::Warn))?;
     let clients = files.client_ca.as_deref().map(|ca| client_verifier(ca, policy)).transpose()?;
-    // The verifier has accepted the file, and under etcd's policy it may accept more than this does.
+    // The verifier has already reported a file that cannot be used.
     let trusted = files.client_ca.as_deref().and_then(|ca| certificates(ca).ok());
     let not_after = validity::earliest_end(&chain, &trusted.unwrap_or_default());
     let configs = for_versions(|versions| {

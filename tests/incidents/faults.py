@@ -1,0 +1,273 @@
+"""How the incidents are caused and undone, where one line is not enough."""
+
+import os
+import re
+import shutil
+import signal
+import socket
+import threading
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.harness.checks import expect
+from tests.harness.process import run
+from tests.harness.waiting import wait_for
+from tests.harness.web import Gateway, b64
+from tests.incidents.shapes import MIB, Member, Settings, Site, fill, mount_disk
+
+Action = Callable[[Site], object]
+
+
+def both(*actions: Action) -> Action:
+    return lambda site: [action(site) for action in actions]
+
+
+def configure(names: str, settings: Settings) -> Action:
+    return lambda site: [site[name].settings.update(settings) for name in names]
+
+
+def variable(name: str, key: str, value: str) -> Action:
+    return lambda site: site[name].variables.update({key: value})
+
+
+def kill(names: str) -> Action:
+    return lambda site: [site[name].kill() for name in names]
+
+
+def start(names: str) -> Action:
+    return lambda site: [site[name].start() for name in names]
+
+
+def forget(names: str) -> Action:
+    """Take the members out of the endpoints and the targets."""
+    return lambda site: [site.members.remove(site[name]) for name in names]
+
+
+def load(mib: int) -> Action:
+    return lambda site: site.load(mib)
+
+
+def writes(site: Site) -> None:
+    """A client writes to the end of the test."""
+    site.repeat(lambda: site.attempt("--timeout=5s", "put", "tick", "1"), 1, until=threading.Event())
+
+
+def many_entries(count: int) -> Action:
+    """One client, so that each put is a log entry."""
+    flags = ["--clients=1", f"--total={count}", "--key-space=10"]
+    return lambda site: site.cli("--endpoints", site["a"].client, "bench", "put", *flags)
+
+
+def relieve(site: Site) -> None:
+    site.relieved.set()
+
+
+def cut_off(site: Site) -> None:
+    for other in "ab":
+        site["c"].host.drop_packets_to(site[other].host)
+
+
+def reconnect(site: Site) -> None:
+    run(*site["c"].host.command("ip", "neighbour", "flush", "dev", "eth0", "nud", "permanent"))
+
+
+def distance(round_trip_s: float) -> Action:
+    return lambda site: setattr(site["c"].link, "round_trip_s", round_trip_s)
+
+
+def syncs(names: str, seconds: float) -> Action:
+    return lambda site: [site[name].device.delay_syncs(seconds) for name in names]
+
+
+def other_files(name: str, left_mib: int) -> Action:
+    return lambda site: fill(site[name].disk, left_mib * MIB)
+
+
+def remove_other_files(name: str) -> Action:
+    return lambda site: (site[name].disk / "other").unlink()
+
+
+def join_learner(site: Site) -> None:
+    learner = site.add("d", {"join": [site["a"].client], "learner": True})
+    learner.start()
+    learner.wait_ready()
+    site.placeholders |= {"OLD": "c", "NEW": "d"}
+
+
+def lose_member(site: Site) -> None:
+    site["c"].kill()
+    shutil.rmtree(site["c"].data)
+
+
+def recover_beside_the_old_cluster(site: Site) -> None:
+    """The steps of "A majority lost for good", after which the lost members return."""
+    kill("abc")(site)
+    survivor = site["c"]
+    site.cli("snapshot", "save", "survivor.snap", "--from-data-dir", survivor.data)
+    survivor.settings |= {"data_dir": str(survivor.disk / "new"), "initial_cluster": f"c={survivor.peer}"}
+    site.cli(
+        "snapshot", "restore", "survivor.snap", "--data-dir", survivor.disk / "new", "--name=c", "--new-cluster",
+        "--cluster-key=cluster-key.toml", f"--initial-cluster=c={survivor.peer}",
+    )  # fmt: skip
+    start("abc")(site)
+    site.placeholders["OLD"] = site["a"].client
+
+
+def expect_old_side_refuses_writes(site: Site) -> None:
+    done = site.attempt("--endpoints", site["b"].client, "put", "lost", "1")
+    expect("read-only" in done.stderr, f"the old side did not refuse a write: {done}")
+
+
+def move_leader_around(site: Site) -> None:
+    for name in "bcabcabca":
+        site.cli("move-leader", name)
+        # A node counts the leaders that it sees at a scrape.
+        site.relieved.wait(2)
+
+
+def damage_state(member: Member) -> None:
+    """Change the loaded values on its disk, and let its scrub find them soon."""
+    member.stop()
+    (path,) = member.data.glob("state/*/data.mdb")
+    stored = path.read_bytes()
+    expect(b"v" * 64 in stored, "the values are not in the database")
+    path.write_bytes(stored.replace(b"v" * 64, b"w" * 64))
+    member.settings["storage.scrub_rest_s"] = 2
+    member.start()
+
+
+def damage_without_peers(site: Site) -> None:
+    site["c"].stop()
+    cut_off(site)
+    damage_state(site["c"])
+
+
+def set_back(site: Site) -> None:
+    """The disk of c forgets writes that c has acknowledged."""
+    member = site["c"]
+    member.server.send_signal(signal.SIGSTOP)
+    run("cp", "-a", member.data, "copy")
+    member.server.send_signal(signal.SIGCONT)
+    site.load(1)
+    site.cli("--endpoints", member.client, "get", "data/1")
+    member.kill()
+    shutil.rmtree(member.data)
+    run("cp", "-a", "copy", member.data)
+    member.start()
+
+
+def diverge(site: Site) -> None:
+    site.cli("put", "wrong", "1")
+    site.placeholders["NODE"] = "b"
+
+
+def hold_apply(_: Site) -> None:
+    Path("holds").mkdir()
+    Path("holds/state.apply").touch()
+
+
+def shrink_map(site: Site) -> None:
+    site["a"].stop()
+    (path,) = site["a"].data.glob("state/*/data.mdb")
+    site["a"].settings["storage.state_map_bytes"] = path.stat().st_size * 9 // 8 // 65_536 * 65_536
+    site["a"].start()
+
+
+def flood(site: Site) -> None:
+    flags = ["--clients=32", "--seconds=1", "--key-space=10", "--rate=100"]
+    site.repeat(lambda: site.attempt("bench", "put", *flags), 1)
+
+
+def plain_text_client(site: Site) -> None:
+    def connect() -> None:
+        with socket.create_connection((site["b"].host.address, 4601), timeout=5) as connection:
+            connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
+            connection.recv(1_024)
+
+    site.repeat(connect, 0.2)
+
+
+def client_with_an_old_token(site: Site) -> None:
+    gateway = Gateway(f"{site['a'].host.address}:2379")
+    gateway.headers["Authorization"] = "old.1"
+    site.repeat(lambda: gateway("kv/range", key=b64(b"key")), 0.2)
+
+
+def serve_etcd_clients(site: Site) -> None:
+    site["a"].settings["listen_etcd"] = f"{site['a'].host.address}:2379"
+
+
+def issuer_of_one_day(site: Site) -> None:
+    run(
+        "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", 1,
+        "-subj", "/CN=issuer", "-keyout", "issuer.key", "-out", "issuer.crt", "-CA", "ca.crt", "-CAkey", "ca.key",
+    )  # fmt: skip
+    site["b"].issue_certificate("issuer")
+
+
+def access_key_of_three_days(site: Site) -> None:
+    site.cli("user", "add", "ann")
+    site.cli("key", "create", "ann", "--days=3", "--out=ann.toml")
+    (key,) = re.findall(r'access_key_id = "(\w+)"', Path("ann.toml").read_text())
+    site.placeholders |= {"USER": "ann", "ID": key}
+
+
+def audit_on_its_own_disk(site: Site) -> None:
+    mount_disk(Path("audit"), 1)
+    site["a"].settings["audit.file"] = os.path.abspath("audit/audit.log")
+
+
+def fill_audit_disk(site: Site) -> None:
+    fill(Path("audit"))
+    site.repeat(lambda: site.cli("put", "k" * 1_000, "1"), 0.5)
+
+
+def backups(directory: str) -> Action:
+    def prepare(site: Site) -> None:
+        Path(directory).mkdir()
+        Path("elsewhere").mkdir()
+        site["a"].settings |= {"backup.directory": directory, "backup.every_seconds": 10}
+
+    return prepare
+
+
+def expect_writes_work(site: Site) -> None:
+    site.cli("put", "still", "1")
+
+
+def archive(site: Site) -> None:
+    Path("archive").mkdir()
+    site["a"].settings["backup.archive"] = f"file://{os.path.abspath('archive')}"
+
+
+def archive_on_its_own_disk(site: Site) -> None:
+    archive(site)
+    os.rmdir("archive")
+    mount_disk(Path("archive"), 16)
+
+
+def lose_archived_objects(site: Site) -> None:
+    site.cli("snapshot", "archive")
+    for path in wait_for("the archive", lambda: [it for it in Path("archive").rglob("*") if it.is_file()]):
+        path.unlink()
+
+
+def start_a_copy(site: Site) -> None:
+    """A copy of the only member's disk runs for a while on another host."""
+    original = site["a"]
+    site.cli("snapshot", "archive")
+    original.stop()
+    copy = Member(site, "b")
+    run("cp", "-a", original.data, copy.data)
+    copy.settings |= {name: original.settings[name] for name in ("name", "backup.archive")}
+    copy.start()
+    copy.wait_ready()
+    site.cli("--endpoints", copy.client, "put", "forked", "1")
+    site.cli("--endpoints", copy.client, "snapshot", "archive")
+    copy.kill()
+    original.start()
+
+
+def enable_authentication(site: Site) -> None:
+    site["a"].flags, site.credentials = ["--cluster-key=cluster-key.toml"], "root-credentials.toml"
+    site["a"].restart()

@@ -1,0 +1,178 @@
+"""The incidents. Member a leads, and an alert is written NAME or NAME:MEMBER, without "Chainfire"."""
+
+import signal
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.incidents import faults as f
+from tests.incidents.runbook import Step, by_hand, command, setting
+from tests.incidents.shapes import MIB, fill
+
+
+@dataclass(frozen=True)
+class Incident:
+    name: str
+    shape: str
+    stage: f.Action
+    # The alerts that must fire. The runbook's section for the first has the cure.
+    fires: str
+    # A pattern for one of doctor's findings, or None if the incident is a choice that doctor accepts.
+    doctor: str | None
+    cure: Sequence[Step]
+    # Other alerts that are true of the incident or its cure. Any further alert is wrong.
+    may_fire: str = ""
+    # Runs before the members start.
+    prepare: f.Action = lambda _: None
+    # A pattern for the past events that doctor still reports after the cure.
+    remembered: str = "$^"
+    needs_debug_build: bool = False
+
+
+DAMAGE = "c (found corruption|ran a repair)"
+
+# fmt: off
+INCIDENTS = [
+    # Members and the network
+    Incident("member_down", "five", f.kill("e"),
+             fires="MemberDown:e", may_fire="FollowerUnheard:e", doctor=r"member: e \(.*\) is unreachable",
+             cure=[command("start", on="e")]),
+    Incident("learner_down", "learner", f.kill("d"),
+             fires="MemberDown:d", may_fire="FollowerUnheard:d", doctor=r"member: d \(.*\) is unreachable",
+             cure=[command("start", on="d")]),
+    Incident("member_lost", "three", f.lose_member,
+             fires="MemberDown:c FollowerUnheard:c", doctor=r"member: c \(.*\) is unreachable",
+             cure=[by_hand("join a learner", f.join_learner), command("member replace"),
+                   by_hand("update the targets", f.forget("c"))]),
+    Incident("quorum_lost", "etcd", f.kill("bc"),
+             fires="QuorumLost MemberDown:b MemberDown:c NoLeader:a", may_fire="FollowerUnheard ProposalsFail",
+             doctor="quorum: 1 of 3 voters reachable",
+             cure=[command("start", on="bc")]),
+    Incident("writes_without_quorum", "three", f.both(f.writes, f.kill("bc")),
+             fires="QuorumLost ProposalsFail:a", may_fire="MemberDown:b MemberDown:c NoLeader:a FollowerUnheard",
+             doctor=r"member: b \(.*\) is unreachable",
+             cure=[command("start", on="bc")]),
+    Incident("cut_off", "three", f.cut_off,
+             fires="NoLeader:c FollowerUnheard:c", may_fire="ProposalsFail:c",
+             doctor="c is running, but the leader does not reach it",
+             cure=[by_hand("firewall", f.reconnect)]),
+    Incident("old_cluster_returns", "three", f.recover_beside_the_old_cluster,
+             fires="TwoClusters", may_fire="FollowerUnheard:c MemberDown QuorumLost ConnectionsRefused RequestsRefused",
+             doctor=r"cluster: c \(.*\) belongs to another cluster than a, b",
+             cure=[command("read-only on"), by_hand("Its writes stop", f.expect_old_side_refuses_writes),
+                   command("stop", on="ab"), by_hand("remove it from Prometheus", f.forget("ab"))]),
+    Incident("leader_changes", "three", f.move_leader_around,
+             fires="LeaderChanges:a", may_fire="LeaderChanges", doctor=r"a saw \d+ leader changes",
+             cure=[], remembered="leader changes"),
+    Incident("distant_member", "far", f.distance(0.5),
+             fires="PeerTooFar:c", may_fire="SlowPeer", doctor="a has too long a round trip to node 3",
+             cure=[by_hand("Fix the network", f.distance(0))]),
+    Incident("slow_link", "far", f.both(f.writes, f.distance(0.9)),
+             prepare=f.configure("abc", {"raft.round_trip_max_ms": 2_000}),
+             fires="SlowPeer:c", doctor="a gets slow responses from node 3",
+             cure=[by_hand("Check the network", f.distance(0))]),
+    Incident("follower_behind", "three", f.both(f.cut_off, f.many_entries(2_100)),
+             fires="FollowerLags:c", may_fire="NoLeader:c FollowerUnheard:c ProposalsFail:c",
+             doctor=r"lag: c is \d+ entries behind",
+             cure=[by_hand("network", f.reconnect)]),
+    Incident("apply_stalls", "three", f.both(f.hold_apply, f.many_entries(1_100)),
+             prepare=f.variable("c", "CHAINFIRE_HOLD_DIR", "holds"), needs_debug_build=True,
+             fires="ApplyLag:c", doctor=r"lag: c is \d+ entries behind",
+             cure=[by_hand("disk and CPU", lambda _: Path("holds/state.apply").unlink())]),
+
+    # Disks and space
+    Incident("two_slow_disks", "disks", f.both(f.writes, f.syncs("bc", 0.3)),
+             fires="SlowLogCommit:b SlowLogCommit:c", may_fire="SlowPeer SlowStateCommit:b SlowStateCommit:c",
+             doctor="slow disk: b takes",
+             cure=[by_hand("what else uses the disk", f.syncs("bc", 0))]),
+    Incident("very_slow_disk", "disks", f.both(f.writes, f.syncs("c", 2.5)),
+             fires="SlowStateCommit:c SlowLogCommit:c", may_fire="SlowPeer:c PeerTooFar:c",
+             doctor="c commits its state slowly", remembered="c commits its state slowly",
+             cure=[by_hand("Check the disk", f.syncs("c", 0))]),
+    Incident("disk_low", "three", f.both(f.load(4), f.other_files("c", left_mib=10)),
+             fires="DiskLow:c", doctor=r"space: c has \d+ MiB free on its disk, and other files take the rest",
+             cure=[by_hand("Free the space", f.remove_other_files("c"))]),
+    Incident("disk_full", "three", f.both(f.other_files("c", left_mib=3), f.writes),
+             fires="DiskFull:c", may_fire="DiskLow:c FollowerUnheard:c",
+             doctor="space: c has . MiB free on its disk, and other files take the rest",
+             cure=[by_hand("Free the space", f.remove_other_files("c"))]),
+    Incident("disk_full_and_voter_down", "three", f.both(f.kill("b"), f.other_files("c", left_mib=4), f.writes),
+             fires="NoSpace:a MemberDown:b", may_fire="DiskLow:c DiskFull:c FollowerUnheard ProposalsFail",
+             doctor="the quorum needs the disk of c",
+             cure=[by_hand("free space there", f.both(f.remove_other_files("c"), f.start("b")))]),
+    Incident("quota_near", "one", f.load(7), prepare=f.configure("a", {"storage.quota_bytes": 8 * MIB}),
+             fires="SpaceNearlyFull:a", doctor=r"space: a uses \d\d% of its space",
+             cure=[setting("storage.quota_bytes", 64 * MIB, on="a")]),
+    Incident("quota_reached", "one", f.load(4), prepare=f.configure("a", {"storage.quota_bytes": 4 * MIB}),
+             fires="NoSpace:a", may_fire="SpaceNearlyFull:a", doctor="space: a uses .* writes are refused",
+             cure=[command("del")]),
+    Incident("map_too_small", "one", f.both(f.load(16), f.shrink_map),
+             fires="DatabaseNearlyFull:a", may_fire="NoSpace:a", doctor="a uses over 80% of its memory map",
+             cure=[setting("storage.state_map_bytes", 1_024 * MIB, on="a")]),
+
+    # Data
+    Incident("damage", "three", f.both(f.load(1), lambda site: f.damage_state(site["c"])),
+             fires="Heals:c DamageFound:c", may_fire="Untrusted:c", doctor="c found corruption on its disk",
+             cure=[], remembered=DAMAGE),
+    Incident("damage_without_peers", "three", f.both(f.load(1), f.damage_without_peers),
+             fires="Untrusted:c", may_fire="DamageFound:c Heals:c NoLeader:c FollowerUnheard:c",
+             doctor="data: c is untrusted",
+             cure=[by_hand("from another member", f.reconnect)], remembered=DAMAGE),
+    Incident("disk_forgets_writes", "three", f.set_back,
+             fires="FollowerLostEntries:c", doctor="a found that node 3 lost log entries",
+             cure=[by_hand("NODE", lambda site: site.placeholders.update(NODE="c")), command("member demote")],
+             remembered="lost log entries|quorum: 2 of 2"),
+    Incident("states_differ", "two", f.diverge,
+             prepare=f.variable("b", "CHAINFIRE_DECIDES_OTHERWISE", "wrong"), needs_debug_build=True,
+             fires="StatesDiffer:a", doctor="a found that no majority has the same state",
+             cure=[command("snapshot save"), command("member remove"), by_hand("the wrong one", f.forget("b"))]),
+    Incident("actor_fails", "one", lambda site: site["a"].server.send_signal(signal.SIGHUP),
+             prepare=f.variable("a", "CHAINFIRE_FAILS_ON_RELOAD", "1"), needs_debug_build=True,
+             fires="ActorRestarts:a", doctor="a: actor certificates restarted",
+             cure=[], remembered="actor certificates restarted"),
+
+    # Backups and the archive
+    Incident("backups_on_the_data_disk", "one", f.load(24), prepare=f.backups("a.disk/backups"),
+             fires="BackupsFail:a", may_fire="BackupOld:a", doctor="backup: a .* would take the store's space",
+             cure=[by_hand("on the data disk", f.expect_writes_work),
+                   setting("backup.directory", "elsewhere", on="a")]),
+    Incident("backup_disk_missing", "one", lambda _: Path("backups").rename("unmounted"), prepare=f.backups("backups"),
+             fires="BackupOld:a BackupsFail:a", doctor="backup: a .*No such file",
+             cure=[command("snapshot save"), by_hand("the cause", lambda _: Path("unmounted").rename("backups"))]),
+    Incident("archive_full", "one", f.both(lambda _: fill(Path("archive")), f.writes),
+             prepare=f.archive_on_its_own_disk,
+             fires="ArchiveBehind", doctor="archive: .* on a, ",
+             cure=[command("snapshot save"), by_hand("Check the bucket", lambda _: Path("archive/other").unlink())]),
+    Incident("archive_loses_objects", "one", f.both(f.lose_archived_objects, f.writes), prepare=f.archive,
+             fires="ArchiveGap:a", may_fire="ArchiveBehind", doctor="archive: a found that",
+             cure=[], remembered="archive: (a found that|.*gaps)"),
+    Incident("archive_forked", "one", f.both(f.start_a_copy, f.writes), prepare=f.archive,
+             fires="ArchiveForked:a", may_fire="MemberDown:a QuorumLost ArchiveBehind", doctor="archive: a found that",
+             cure=[command("doctor")], remembered="archive: a found that"),
+
+    # Clients and credentials
+    Incident("overload", "one", f.flood, prepare=f.configure("a", {"limits.node_requests_max": 2}),
+             fires="Overloaded:a", doctor="(a|the cluster) is overloaded",
+             cure=[setting("limits.node_requests_max", 16_384, on="a")]),
+    Incident("client_without_tls", "tls", f.plain_text_client,
+             fires="ConnectionsRefused:b", doctor=r"b refused \d+ connections",
+             cure=[by_hand("a client without TLS", f.relieve)]),
+    Incident("old_token", "one", f.client_with_an_old_token, prepare=f.serve_etcd_clients,
+             fires="RequestsRefused:a", doctor=r"a denied access to \d+ requests",
+             cure=[by_hand("shows the callers", f.relieve)]),
+    Incident("issuer_expires", "tls", f.issuer_of_one_day,
+             fires="CertificateExpires:b", doctor=r"certificate of b expires in \d+ h",
+             cure=[by_hand("Replace or remove it", lambda site: site["b"].issue_certificate("ca"))]),
+    Incident("access_key_expires", "one", f.access_key_of_three_days,
+             fires="AccessKeyExpires", doctor=r"access key \w+ of ann expires in",
+             cure=[command("key rotate"), command("key remove")]),
+    Incident("audit_disk_full", "one", f.fill_audit_disk, prepare=f.audit_on_its_own_disk,
+             fires="AuditLost:a", doctor="a dropped audit log lines", remembered="dropped audit log lines",
+             cure=[by_hand("Free space", lambda _: Path("audit/other").unlink())]),
+    Incident("no_authentication", "open", lambda _: None,
+             fires="NoAuthentication:a", doctor=None,
+             cure=[by_hand("without `--insecure-no-auth`", f.enable_authentication)]),
+]
+# fmt: on
+
+HEALTHY_SHAPES = ["one", "three", "five", "learner", "tls", "etcd"]
