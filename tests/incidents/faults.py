@@ -10,10 +10,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.harness.checks import expect
+from tests.harness.metrics import sum_samples
 from tests.harness.process import run
 from tests.harness.waiting import wait_for
-from tests.harness.web import Gateway, b64
-from tests.incidents.shapes import MIB, Member, Settings, Site, fill, mount_disk
+from tests.harness.web import Gateway, b64, http_get
+from tests.incidents.shapes import METRICS_PORT, MIB, Member, Settings, Site, fill, mount_disk
 
 Action = Callable[[Site], object]
 
@@ -167,10 +168,13 @@ def hold_apply(_: Site) -> None:
 
 
 def shrink_map(site: Site) -> None:
-    site["a"].stop()
-    (path,) = site["a"].data.glob("state/*/data.mdb")
-    site["a"].settings["storage.state_map_bytes"] = path.stat().st_size * 9 // 8 // 65_536 * 65_536
-    site["a"].start()
+    member = site["a"]
+    site.cli("defragment")
+    _, metrics = http_get(member.metrics_host, METRICS_PORT, "/metrics")
+    used = int(sum_samples(metrics, "chainfire_database_used_bytes", environment="state"))
+    member.stop()
+    member.settings["storage.state_map_bytes"] = used * 7 // 6 // 65_536 * 65_536
+    member.start()
 
 
 def flood(site: Site) -> None:

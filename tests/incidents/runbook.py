@@ -23,9 +23,9 @@ def command(containing: str, on: str = "") -> Step:
     """Run the printed command that has these words. `on` names the machines for systemctl."""
 
     def step(site: Site, text: str) -> None:
-        printed = [it for it in re.findall(r"`((?:chainfire|systemctl) [^`]*)`", text) if containing in it]
+        printed = {it for it in re.findall(r"`((?:chainfire|systemctl) [^`]*)`", text) if containing in it}
         expect(len(printed) == 1, f"the runbook has these commands with '{containing}': {printed}")
-        match [site.placeholders.get(word, word) for word in shlex.split(printed[0])]:
+        match [site.placeholders.get(word, word) for word in shlex.split(printed.pop())]:
             case ["chainfire", *arguments]:
                 site.cli(*arguments)
             case ["systemctl", verb, "chainfire"]:
