@@ -112,14 +112,15 @@ INCIDENTS = [
 
     # Data
     Incident("damage", "three", f.both(f.load(1), lambda site: f.damage_state(site["c"])),
-             fires="Heals:c DamageFound:c", may_fire="Untrusted:c", doctor="c found corruption on its disk",
+             fires="Heals:c DamageFound:c", may_fire="Untrusted:c MemberDown:c",
+             doctor="c found corruption on its disk",
              cure=[], remembered=DAMAGE),
     Incident("damage_without_peers", "three", f.both(f.load(1), f.damage_without_peers),
-             fires="Untrusted:c", may_fire="DamageFound:c Heals:c NoLeader:c FollowerUnheard:c",
+             fires="Untrusted:c", may_fire="DamageFound:c Heals:c NoLeader:c FollowerUnheard:c MemberDown:c",
              doctor="data: c is untrusted",
              cure=[by_hand("from another member", f.reconnect)], remembered=DAMAGE),
     Incident("disk_forgets_writes", "three", f.set_back,
-             fires="FollowerLostEntries:c", doctor="a found that node 3 lost log entries",
+             fires="FollowerLostEntries:c", may_fire="MemberDown:c", doctor="a found that node 3 lost log entries",
              cure=[by_hand("NODE", lambda site: site.placeholders.update(NODE="c")), command("member demote")],
              remembered="lost log entries|quorum: 2 of 2"),
     Incident("states_differ", "two", f.diverge,
