@@ -139,7 +139,7 @@ INCIDENTS = [
                    setting("backup.directory", "elsewhere", on="a")]),
     Incident("backup_disk_missing", "one", lambda _: Path("backups").rename("unmounted"), prepare=f.backups("backups"),
              fires="BackupOld:a BackupsFail:a", doctor="backup: a .*No such file",
-             cure=[command("snapshot save"), by_hand("the cause", lambda _: Path("unmounted").rename("backups"))]),
+             cure=[command("snapshot save"), by_hand("corrected", lambda _: Path("unmounted").rename("backups"))]),
     Incident("archive_full", "one", f.both(lambda _: fill(Path("archive")), f.writes),
              prepare=f.archive_on_its_own_disk,
              fires="ArchiveBehind", doctor="archive: .* on a, ",
