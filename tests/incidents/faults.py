@@ -14,7 +14,15 @@ from tests.harness.metrics import sum_samples
 from tests.harness.process import run
 from tests.harness.waiting import wait_for
 from tests.harness.web import Gateway, b64, http_get
-from tests.incidents.shapes import METRICS_PORT, MIB, Member, Settings, Site, fill, mount_disk
+from tests.incidents.shapes import (
+    METRICS_PORT,
+    MIB,
+    Member,
+    Settings,
+    Site,
+    fill,
+    mount_disk,
+)
 
 Action = Callable[[Site], object]
 
