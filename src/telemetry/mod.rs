@@ -33,6 +33,7 @@ mod requests;
 mod slow;
 mod spans;
 mod storage;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -46,3 +47,4 @@ pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;
 pub use slow::{SlowLog, SlowPart};
 pub use storage::{DamageKind, DatabaseGauges, SnapshotKind};
+pub(crate) use symptoms::Symptom;

@@ -13,7 +13,8 @@ const DAY_SECONDS: u64 = 86_400;
 const ARCHIVE_LAG_SECONDS_MAX: u64 = 30;
 
 pub(super) const NO_BACKUPS: &str = "set backup.archive (--archive under 'chainfire etcd'), or \
-                                     backup.directory on a member; see docs/operations/backup.md";
+                                     backup.directory on a member; see \
+                                     /usr/share/doc/chainfire/operations/backup.md";
 /// A certificate that expires sooner must be replaced now, as in the alert
 /// `ChainfireCertificateExpires`.
 const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;
@@ -123,7 +124,11 @@ fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) ->
         _ => format!("the {listener} certificate of {name} expires in {}", format_duration(left)),
     };
     match left < CERTIFICATE_SECONDS_MIN {
-        true => Finding::failed("certificate", found, "replace its files; the node reloads them"),
+        true => {
+            let advice = "this is the earliest end in its chain and its CA file: replace or remove \
+                          that certificate; the node reloads the files";
+            Finding::failed("certificate", found, advice)
+        }
         false => Finding::ok("certificate", found),
     }
 }

@@ -9,6 +9,7 @@ mod health;
 #[cfg(feature = "server")]
 mod machine;
 mod members;
+mod space;
 mod survey;
 mod warnings;
 
@@ -22,6 +23,7 @@ use self::survey::{Survey, survey};
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::terminal::Terminal;
+use crate::client::{Error, Failure};
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::ImportRequest;
@@ -48,7 +50,11 @@ pub(super) async fn run(
     {
         return show(
             global,
-            &[Finding::warning("takeover", step, "see docs/operations/takeover.md")],
+            &[Finding::warning(
+                "takeover",
+                step,
+                "see /usr/share/doc/chainfire/operations/takeover.md",
+            )],
             terminal,
         );
     }
@@ -57,6 +63,10 @@ pub(super) async fn run(
             let import = unfinished_import(global, &surveyed).await;
             let warnings = warnings::collect(global, &surveyed).await;
             examine(&surveyed).into_iter().chain(import).chain(warnings).collect()
+        }
+        Err(error @ CommandError::Client(Error::Failed(Failure::Overloaded))) => {
+            let advice = "slow the clients, or raise limits.node_requests_max";
+            vec![Finding::failed("cluster", error.line(), advice)]
         }
         Err(error) => {
             let is_local = matches!(error, CommandError::Credentials(_) | CommandError::Tls(_));
@@ -81,6 +91,9 @@ pub(super) async fn run(
     }
     if findings.iter().any(|finding| finding.check == "archive") {
         findings.retain(|finding| finding.advice != health::NO_BACKUPS);
+    }
+    if findings.iter().any(|finding| finding.check == "space" && finding.level != Level::Ok) {
+        findings.retain(|finding| finding.check != "free space" || finding.level != Level::Ok);
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     show(global, &findings, terminal)?;

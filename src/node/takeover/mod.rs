@@ -494,7 +494,7 @@ impl Member<'_> {
 
 fn failed(config: &NodeConfig, reason: impl ToString) -> StartError {
     let reason = format!(
-        "{}. etcd's files are unchanged; see 'Troubleshooting a takeover' in the manual",
+        "{}. etcd's files are unchanged; see /usr/share/doc/chainfire/operations/takeover-troubleshooting.md",
         reason.to_string()
     );
     StorageError::io("take over", &config.data_dir, io::Error::other(reason)).into()
