@@ -83,7 +83,7 @@ impl Archive {
         let (points, now_ms) =
             (catalog.snapshots.iter().copied().collect(), crate::clock::wall_ms());
         let mut evidence = Evidence { time_ms, now_ms, points, ..Evidence::default() };
-        let (samples, mut unreadable) = (self.sample(catalog, time_ms).await?, None);
+        let (samples, mut unreadable) = (self.sample(catalog, time_ms).await?, Vec::new());
         let mut objects = self.fetch(names(catalog, samples.keys()), false);
         while let Some((name, read)) = objects.next().await {
             match read {
@@ -92,12 +92,12 @@ impl Archive {
                 // It matters only if the time cannot be found without it.
                 Err(error) => {
                     evidence.skip_to(name.index());
-                    unreadable.get_or_insert(error);
+                    unreadable.push((name, error));
                 }
             }
         }
         evidence.skip_to(catalog.snapshots.last().map_or(0, |it| it.index));
-        let target = evidence.conclude(catalog).map_err(|error| unreadable.unwrap_or(error))?;
+        let target = evidence.conclude(catalog, unreadable)?;
         Ok((target, evidence))
     }
 
@@ -237,7 +237,12 @@ impl Evidence {
         }
     }
 
-    fn conclude(&self, catalog: &Catalog) -> Result<Target, ArchiveError> {
+    /// A refusal names an unreadable object only if that may hold the time.
+    fn conclude(
+        &self,
+        catalog: &Catalog,
+        unreadable: Vec<(Name, ArchiveError)>,
+    ) -> Result<Target, ArchiveError> {
         let found = count_before(&self.stamps, self.time_ms, self.now_ms);
         let (Ok(count) | Err(Unknown::Inside(count) | Unknown::Jump(count))) = found;
         let (before, quiet) =
@@ -247,9 +252,14 @@ impl Evidence {
             |it: &&Point| it.index <= certain || it.index <= quiet.to && it.time_ms <= self.time_ms;
         let low = self.points.iter().rfind(precedes).copied();
         let high = self.points.iter().find(|it| !precedes(it)).copied();
+        let (after, until) = (low.map_or(0, |it| it.index), high.map_or(u64::MAX, |it| it.index));
+        let cause = unreadable.into_iter().find(|(name, _)| {
+            found.is_ok()
+                && matches!(name, Name::Log(log) if after < log.last && log.first <= until)
+        });
         let refused = |reason: String| {
             let nearest = low.or(catalog.snapshots.first().copied());
-            Err(ArchiveError::Unreachable { reason, nearest })
+            Err(cause.map_or(ArchiveError::Unreachable { reason, nearest }, |(_, error)| error))
         };
         let is_end = count == self.stamps.len() && high.is_none();
         let entry = |index, time_ms: u64| {
