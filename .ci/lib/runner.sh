@@ -86,7 +86,7 @@ run_steps() {
 result_line() {
     local result=FAILED wall=0 processor=0 note=''
     [ ! -f "$CI_RUN/$1.result" ] || read -r result wall processor note <"$CI_RUN/$1.result"
-    printf '%-14s %-6s %6d s %7d s%s\n' "$1" "$result" "$wall" "$processor" "${note:+  $note}"
+    printf '%-19s %-6s %6d s %7d s%s\n' "$1" "$result" "$wall" "$processor" "${note:+  $note}"
 }
 
 # repeat_failures STEP...: the output of a failed step may be thousands of lines above the report.
@@ -105,8 +105,8 @@ report() {
     local step table failed others
     table="$(for step in "$@"; do result_line "$step"; done)"
     failed="$(awk '$2 != "ok" { n++ } END { print n + 0 }' <<<"$table")"
-    printf '\n%-21s %8s %9s\n%s\n' step wall processor "$table"
-    awk -v wall="$SECONDS" 'NF == 6 { sum += $5 } END { printf "%-21s %6d s %7d s\n", "this run", wall, sum }' <<<"$table"
+    printf '\n%-26s %8s %9s\n%s\n' step wall processor "$table"
+    awk -v wall="$SECONDS" 'NF == 6 { sum += $5 } END { printf "%-26s %6d s %7d s\n", "this run", wall, sum }' <<<"$table"
     if others="$(step_names full | grep -vxF "$(printf '%s\n' "$@")")"; then
         echo "not run: ${others//$'\n'/ }"
     fi

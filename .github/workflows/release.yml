@@ -26,7 +26,7 @@ jobs:
       - run: deploy/release/check-tag "$GITHUB_REF_NAME"
       - run: .ci/advisories
       - run: rustup target add aarch64-unknown-linux-gnu
-      - run: .ci/full release manual
+      - run: .ci/full packages-release manual
       - uses: actions/upload-artifact@v4
         with:
           name: dist
