@@ -92,6 +92,7 @@ main() {
         fail "cannot write to $prefix/share; the binary was not installed"
     mv -f "$work/bin/chainfire" "$prefix/bin/" || fail "cannot replace $prefix/bin/chainfire"
     printf 'installed %s as %s\n' "$version" "$prefix/bin/chainfire"
+    [ "$prefix" = /usr ] || printf 'the manual, which messages cite as /usr/share/doc/chainfire, is in %s\n' "$prefix/share/doc/chainfire"
     [ "$(command -v chainfire)" = "$prefix/bin/chainfire" ] || printf 'put %s at the start of your PATH\n' "$prefix/bin"
 }
 

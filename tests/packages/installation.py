@@ -56,6 +56,7 @@ def contents(release: Path, directory: Path) -> dict[str, Image]:
             expect(MACHINES[architecture] in run("readelf", "-h", file), f"{file.name} is not for {architecture}")
         authorities = (image.root / "etc/ssl/certs/ca-certificates.crt").read_text()
         expect(authorities.count("BEGIN CERTIFICATE") > 50, f"{archive.name} lacks the public CA certificates")
+        expect((image.root / "usr/share/doc/chainfire/faults.md").is_file(), f"{archive.name} lacks the manual")
         if architecture == ARCHITECTURE:
             images[re.split(r"-\d", archive.name)[0]] = image
     print("ok     checksums, the SBOM and the contents of the images")
