@@ -61,7 +61,7 @@ tests:
             exp_annotations:
               summary: b is unreachable.
               action: The cluster remains available while it has a quorum. Check the node's log; its last line says what to do.
-              runbook: docs/operations/alerts.md#chainfirememberdown
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirememberdown
       - {eval_time: 15m, alertname: ChainfireQuorumLost, exp_alerts: []}
       - eval_time: 25m
         alertname: ChainfireQuorumLost
@@ -70,7 +70,7 @@ tests:
             exp_annotations:
               summary: "No quorum: a majority of the nodes is unreachable."
               action: Writes and linearizable reads fail. Start the nodes that are down.
-              runbook: docs/operations/alerts.md#chainfirequorumlost
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirequorumlost
 
   - name: two nodes need both
     interval: 15s
@@ -87,7 +87,7 @@ tests:
             exp_annotations:
               summary: "No quorum: a majority of the nodes is unreachable."
               action: Writes and linearizable reads fail. Start the nodes that are down.
-              runbook: docs/operations/alerts.md#chainfirequorumlost
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirequorumlost
 
   - name: a node without a leader, after half a minute
     interval: 15s
@@ -103,7 +103,7 @@ tests:
             exp_annotations:
               summary: a has no leader.
               action: If this fires for every node, a majority is down or unreachable. If it fires for one node, check its peer connections.
-              runbook: docs/operations/alerts.md#chainfirenoleader
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenoleader
 
   - name: a node with an untrusted state, and one that recovers quickly
     interval: 15s
@@ -121,7 +121,7 @@ tests:
             exp_annotations:
               summary: a has an untrusted state (state_damaged).
               action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see /usr/share/doc/chainfire/operations/repair.md.
-              runbook: docs/operations/alerts.md#chainfireuntrusted
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireuntrusted
 
   - name: a follower that is unreachable, lags, or lost what it acknowledged
     interval: 15s
@@ -147,7 +147,7 @@ tests:
             exp_annotations:
               summary: The leader has had no response from member 2 for 5m 0s.
               action: Check that the member is running and reachable at its peer address. Until it is back, the cluster tolerates one failure fewer.
-              runbook: docs/operations/alerts.md#chainfirefollowerunheard
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerunheard
       - eval_time: 10m
         alertname: ChainfireFollowerLags
         exp_alerts:
@@ -155,7 +155,7 @@ tests:
             exp_annotations:
               summary: Member 2 lags behind the leader by 12k log entries.
               action: Check the member's disk (chainfire_log_commit_seconds) and its network connection to the leader.
-              runbook: docs/operations/alerts.md#chainfirefollowerlags
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerlags
       - eval_time: 10m
         alertname: ChainfireFollowerLostEntries
         exp_alerts:
@@ -163,7 +163,7 @@ tests:
             exp_annotations:
               summary: Member 3 lost log entries that it had acknowledged.
               action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See /usr/share/doc/chainfire/faults.md.
-              runbook: docs/operations/alerts.md#chainfirefollowerlostentries
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerlostentries
 
   - name: states that differ without a majority
     interval: 5s
@@ -179,7 +179,7 @@ tests:
             exp_annotations:
               summary: a detected that the members' states have diverged, and no majority agrees.
               action: No member is repaired automatically. See "Members whose states differ" in /usr/share/doc/chainfire/operations/repair.md.
-              runbook: docs/operations/alerts.md#chainfirestatesdiffer
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirestatesdiffer
 
   - name: a state that was replaced
     interval: 15s
@@ -196,7 +196,7 @@ tests:
             exp_annotations:
               summary: a ran a repair of its untrusted state (healed).
               action: Check the machine's disk and memory. If this recurs soon, the hardware is probably failing.
-              runbook: docs/operations/alerts.md#chainfireheals
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireheals
 
   - name: repeated elections
     interval: 15s
@@ -211,7 +211,7 @@ tests:
             exp_annotations:
               summary: a saw 60 leader changes in 15 minutes.
               action: Check for a slow disk, CPU saturation or packet loss. Each leader change requires an election.
-              runbook: docs/operations/alerts.md#chainfireleaderchanges
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireleaderchanges
 
   - name: a disk that takes half a second to sync
     interval: 15s
@@ -236,7 +236,7 @@ tests:
             exp_annotations:
               summary: The p99 log commit latency of a is 497.5ms.
               action: Slow log commits delay writes. Check what else uses the disk.
-              runbook: docs/operations/alerts.md#chainfireslowlogcommit
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowlogcommit
       - eval_time: 20m
         alertname: ChainfireSlowStateCommit
         exp_alerts:
@@ -244,7 +244,7 @@ tests:
             exp_annotations:
               summary: The p99 state commit latency of a is 7.94s.
               action: Applied writes are held in memory until the state commit completes. Check what else uses the disk.
-              runbook: docs/operations/alerts.md#chainfireslowstatecommit
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowstatecommit
 
   - name: a slow peer, a lag, failures, refusals, restarts and a full database
     interval: 15s
@@ -301,7 +301,7 @@ tests:
             exp_annotations:
               summary: The p99 round-trip time from a to node 2 is 995ms.
               action: Check the network between the nodes, and the load on the slower one.
-              runbook: docs/operations/alerts.md#chainfireslowpeer
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowpeer
       - eval_time: 20m
         alertname: ChainfirePeerTooFar
         exp_alerts:
@@ -309,7 +309,7 @@ tests:
             exp_annotations:
               summary: The round-trip time from a to node 2 is 450ms, close to the configured maximum.
               action: Above the maximum, reads fail and elections start. Raise raft.round_trip_max_ms on every node, or fix the network.
-              runbook: docs/operations/alerts.md#chainfirepeertoofar
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirepeertoofar
       - eval_time: 20m
         alertname: ChainfireApplyLag
         exp_alerts:
@@ -317,7 +317,7 @@ tests:
             exp_annotations:
               summary: a has 6000 committed entries that are not yet applied.
               action: Reads on this node are delayed. Check chainfire_state_commit_seconds and the node's disk.
-              runbook: docs/operations/alerts.md#chainfireapplylag
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireapplylag
       - eval_time: 20m
         alertname: ChainfireProposalsFail
         exp_alerts:
@@ -325,7 +325,7 @@ tests:
             exp_annotations:
               summary: Proposals from a are failing.
               action: Clients see "outcome unknown". Check for leader elections and a full disk.
-              runbook: docs/operations/alerts.md#chainfireproposalsfail
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireproposalsfail
       - eval_time: 20m
         alertname: ChainfireOverloaded
         exp_alerts:
@@ -333,7 +333,7 @@ tests:
             exp_annotations:
               summary: a is overloaded and rejects 10 requests per second.
               action: Balance the clients across the nodes, or raise limits.node_requests_max if memory allows.
-              runbook: docs/operations/alerts.md#chainfireoverloaded
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireoverloaded
       - eval_time: 20m
         alertname: ChainfireConnectionsRefused
         exp_alerts:
@@ -341,7 +341,7 @@ tests:
             exp_annotations:
               summary: "a refuses connections to its client listener: handshake."
               action: Check for a misconfigured or unknown client that keeps connecting, or a connection limit that is too low.
-              runbook: docs/operations/alerts.md#chainfireconnectionsrefused
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireconnectionsrefused
       - eval_time: 20m
         alertname: ChainfireActorRestarts
         exp_alerts:
@@ -349,7 +349,7 @@ tests:
             exp_annotations:
               summary: The snapshot actor of a failed and was restarted.
               action: This is a bug in Chainfire. Keep the node's log and report it.
-              runbook: docs/operations/alerts.md#chainfireactorrestarts
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireactorrestarts
       - eval_time: 20m
         alertname: ChainfireDatabaseNearlyFull
         exp_alerts:
@@ -357,7 +357,7 @@ tests:
             exp_annotations:
               summary: The state database of a is at 90% of its limit.
               action: At the limit, the node stops. Delete keys and compact, or raise storage.state_map_bytes and restart the nodes one at a time.
-              runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredatabasenearlyfull
       - eval_time: 20m
         alertname: ChainfireSpaceNearlyFull
         exp_alerts:
@@ -365,7 +365,7 @@ tests:
             exp_annotations:
               summary: a uses 90% of its space.
               action: At the limit, the cluster refuses writes that add data. Delete keys and compact, raise storage.quota_bytes on every member, or add disk space.
-              runbook: docs/operations/alerts.md#chainfirespacenearlyfull
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirespacenearlyfull
       - eval_time: 20m
         alertname: ChainfireDiskFull
         exp_alerts:
@@ -373,7 +373,7 @@ tests:
             exp_annotations:
               summary: b does not follow the leader; its disk lacks 16MiB.
               action: Remove other files from its disk, or enlarge it. The member then catches up automatically.
-              runbook: docs/operations/alerts.md#chainfirediskfull
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirediskfull
       - eval_time: 20m
         alertname: ChainfireDiskLow
         exp_alerts:
@@ -381,7 +381,7 @@ tests:
             exp_annotations:
               summary: b lacks 16MiB of disk space for a snapshot, a defragmentation or a large delete.
               action: Remove other files from its disk, or enlarge it.
-              runbook: docs/operations/alerts.md#chainfiredisklow
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredisklow
       - eval_time: 20m
         alertname: ChainfireNoSpace
         exp_alerts:
@@ -389,7 +389,7 @@ tests:
             exp_annotations:
               summary: a is out of space; the cluster refuses writes that add data.
               action: Run "chainfire doctor". If it names a disk, free space there. Otherwise delete keys and compact, or raise storage.quota_bytes on every member. Writes then resume automatically.
-              runbook: docs/operations/alerts.md#chainfirenospace
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenospace
       - eval_time: 20m
         alertname: ChainfireDamageFound
         exp_alerts:
@@ -397,7 +397,7 @@ tests:
             exp_annotations:
               summary: a detected state corruption on its disk.
               action: The node repairs the data from its peers; its log names the file and the record. Check the machine's disk and memory, and replace them if this recurs.
-              runbook: docs/operations/alerts.md#chainfiredamagefound
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredamagefound
       - eval_time: 20m
         alertname: ChainfireCertificateExpires
         exp_alerts:
@@ -405,7 +405,7 @@ tests:
             exp_annotations:
               summary: The certificate of the client listener of a expires within a week.
               action: The first to expire may be an issuer in its chain or a CA. Replace the files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
-              runbook: docs/operations/alerts.md#chainfirecertificateexpires
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirecertificateexpires
 
   - name: refusals, lost audit lines and a node without authentication
     interval: 15s
@@ -430,7 +430,7 @@ tests:
             exp_annotations:
               summary: "a keeps refusing requests: SignatureDoesNotMatch."
               action: The audit log shows the callers and operations. Typical causes are clock skew, a removed access key, a missing role or an attack.
-              runbook: docs/operations/alerts.md#chainfirerequestsrefused
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirerequestsrefused
       - eval_time: 20m
         alertname: ChainfireAuditLost
         exp_alerts:
@@ -438,7 +438,7 @@ tests:
             exp_annotations:
               summary: a dropped 6 audit log lines.
               action: The disk is failing, full or too slow. Check the node's log, and free disk space or move audit.file to another disk.
-              runbook: docs/operations/alerts.md#chainfireauditlost
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireauditlost
       - eval_time: 20m
         alertname: ChainfireNoAuthentication
         exp_alerts:
@@ -446,7 +446,7 @@ tests:
             exp_annotations:
               summary: a has authentication disabled and accepts any client.
               action: The node was started with --insecure-no-auth, which is for testing only. Restart it with a cluster key.
-              runbook: docs/operations/alerts.md#chainfirenoauthentication
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenoauthentication
 
   - name: an access key that expires in three days, and none that expires
     interval: 15s
@@ -461,7 +461,7 @@ tests:
             exp_annotations:
               summary: An access key expires within a week.
               action: Find it with "chainfire key list", and rotate it with "chainfire key rotate USER".
-              runbook: docs/operations/alerts.md#chainfireaccesskeyexpires
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireaccesskeyexpires
       - {eval_time: 15m, alertname: ChainfireAccessKeyExpires, exp_alerts: []}
 
   - name: a node whose last backup is three hours old, and one that takes none
@@ -487,7 +487,7 @@ tests:
             exp_annotations:
               summary: Scheduled backups or the backup command are failing on a.
               action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
-              runbook: docs/operations/alerts.md#chainfirebackupsfail
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirebackupsfail
       - eval_time: 3h
         alertname: ChainfireBackupOld
         exp_alerts:
@@ -495,7 +495,7 @@ tests:
             exp_annotations:
               summary: The last backup of a is 3h 0m 0s old.
               action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
-              runbook: docs/operations/alerts.md#chainfirebackupold
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirebackupold
 
   - name: a node whose backup command is missing until it is installed
     interval: 1m
@@ -511,7 +511,7 @@ tests:
             exp_annotations:
               summary: Scheduled backups or the backup command are failing on a.
               action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
-              runbook: docs/operations/alerts.md#chainfirebackupsfail
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirebackupsfail
       - {eval_time: 23m, alertname: ChainfireBackupsFail, exp_alerts: []}
 
   - name: an archive that falls behind without an error, and catches up
@@ -530,7 +530,7 @@ tests:
             exp_annotations:
               summary: The archive is behind, or requests to it fail.
               action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
-              runbook: docs/operations/alerts.md#chainfirearchivebehind
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchivebehind
       - {eval_time: 22m, alertname: ChainfireArchiveBehind, exp_alerts: []}
 
   - name: an archive that fails briefly, and later across a change of leader
@@ -549,7 +549,7 @@ tests:
             exp_annotations:
               summary: The archive is behind, or requests to it fail.
               action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
-              runbook: docs/operations/alerts.md#chainfirearchivebehind
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchivebehind
       - {eval_time: 19m, alertname: ChainfireArchiveBehind, exp_alerts: []}
 
   - name: an archive that another cluster writes to
@@ -566,7 +566,7 @@ tests:
             exp_annotations:
               summary: Another cluster has written to the archive, so this one continues in a new directory.
               action: Find and stop the copy of a member. "chainfire doctor" names the new directory.
-              runbook: docs/operations/alerts.md#chainfirearchiveforked
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchiveforked
       - {eval_time: 75m, alertname: ChainfireArchiveForked, exp_alerts: []}
 
   - name: an archive that continues after a gap
@@ -585,7 +585,7 @@ tests:
             exp_annotations:
               summary: The archive has a new gap, or has lost objects.
               action: Run "chainfire doctor" to see what is lost. The log of a gives the cause.
-              runbook: docs/operations/alerts.md#chainfirearchivegap
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchivegap
       - {eval_time: 75m, alertname: ChainfireArchiveGap, exp_alerts: []}
 
   - name: a recovered cluster runs beside the old one
@@ -603,7 +603,7 @@ tests:
             exp_annotations:
               summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
               action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
-              runbook: docs/operations/alerts.md#chainfiretwoclusters
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiretwoclusters
 
   - name: both sides of one cluster have a leader
     interval: 15s
@@ -620,7 +620,7 @@ tests:
             exp_annotations:
               summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
               action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
-              runbook: docs/operations/alerts.md#chainfiretwoclusters
+              runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiretwoclusters
 
   - name: a disk that other files fill is not blamed on the store
     interval: 15s

@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "No quorum: a majority of the nodes is unreachable."
           action: Writes and linearizable reads fail. Start the nodes that are down.
-          runbook: docs/operations/alerts.md#chainfirequorumlost
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirequorumlost
 
       - alert: ChainfireNoLeader
         expr: chainfire_raft_has_leader == 0
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader."
           action: If this fires for every node, a majority is down or unreachable. If it fires for one node, check its peer connections.
-          runbook: docs/operations/alerts.md#chainfirenoleader
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenoleader
 
       # A recovery with --force-new-cluster keeps the cluster ID, so the leaders are counted too.
       - alert: ChainfireTwoClusters
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: The endpoints of this job belong to more than one cluster, or have more than one leader.
           action: Clients may write to an abandoned cluster. Run "chainfire doctor" with all endpoints, and make the old side read-only.
-          runbook: docs/operations/alerts.md#chainfiretwoclusters
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiretwoclusters
 
       - alert: ChainfireUntrusted
         expr: max by (job, instance, reason) (chainfire_untrusted) == 1
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has an untrusted state ({{ $labels.reason }})."
           action: The node serves no requests until it has repaired itself from a healthy peer. If this persists, see /usr/share/doc/chainfire/operations/repair.md.
-          runbook: docs/operations/alerts.md#chainfireuntrusted
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireuntrusted
 
       - alert: ChainfireStatesDiffer
         expr: chainfire_states_differ == 1
@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} detected that the members' states have diverged, and no majority agrees."
           action: No member is repaired automatically. See "Members whose states differ" in /usr/share/doc/chainfire/operations/repair.md.
-          runbook: docs/operations/alerts.md#chainfirestatesdiffer
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirestatesdiffer
 
       - alert: ChainfireHeals
         expr: increase(chainfire_heals_total[6h]) > 0
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} ran a repair of its untrusted state ({{ $labels.outcome }})."
           action: Check the machine's disk and memory. If this recurs soon, the hardware is probably failing.
-          runbook: docs/operations/alerts.md#chainfireheals
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireheals
 
       - alert: ChainfireMemberDown
         expr: up{job="chainfire"} == 0
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unreachable."
           action: The cluster remains available while it has a quorum. Check the node's log; its last line says what to do.
-          runbook: docs/operations/alerts.md#chainfirememberdown
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirememberdown
 
       - alert: ChainfireLeaderChanges
         expr: increase(chainfire_raft_leader_changes_total[15m]) > 4
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes."
           action: Check for a slow disk, CPU saturation or packet loss. Each leader change requires an election.
-          runbook: docs/operations/alerts.md#chainfireleaderchanges
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireleaderchanges
 
       - alert: ChainfireSlowLogCommit
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(chainfire_log_commit_seconds_bucket[5m]))) > 0.1
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: "The p99 log commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           action: Slow log commits delay writes. Check what else uses the disk.
-          runbook: docs/operations/alerts.md#chainfireslowlogcommit
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowlogcommit
 
       - alert: ChainfireSlowStateCommit
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(chainfire_state_commit_seconds_bucket[5m]))) > 2
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "The p99 state commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           action: Applied writes are held in memory until the state commit completes. Check what else uses the disk.
-          runbook: docs/operations/alerts.md#chainfireslowstatecommit
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowstatecommit
 
       - alert: ChainfireSlowPeer
         expr: histogram_quantile(0.99, sum by (instance, peer, le) (rate(chainfire_peer_round_trip_seconds_bucket[5m]))) > 0.75
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: "The p99 round-trip time from {{ $labels.instance }} to node {{ $labels.peer }} is {{ $value | humanizeDuration }}."
           action: Check the network between the nodes, and the load on the slower one.
-          runbook: docs/operations/alerts.md#chainfireslowpeer
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireslowpeer
 
       - alert: ChainfirePeerTooFar
         expr: chainfire_peer_distance_seconds > on (instance) group_left () (chainfire_round_trip_max_seconds * 2 / 3)
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "The round-trip time from {{ $labels.instance }} to node {{ $labels.peer }} is {{ $value | humanizeDuration }}, close to the configured maximum."
           action: Above the maximum, reads fail and elections start. Raise raft.round_trip_max_ms on every node, or fix the network.
-          runbook: docs/operations/alerts.md#chainfirepeertoofar
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirepeertoofar
 
       - alert: ChainfireApplyLag
         expr: chainfire_raft_apply_lag_entries > 1000
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} committed entries that are not yet applied."
           action: Reads on this node are delayed. Check chainfire_state_commit_seconds and the node's disk.
-          runbook: docs/operations/alerts.md#chainfireapplylag
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireapplylag
 
       - alert: ChainfireProposalsFail
         expr: rate(chainfire_raft_proposals_failed_total[5m]) > 0.1
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "Proposals from {{ $labels.instance }} are failing."
           action: Clients see "outcome unknown". Check for leader elections and a full disk.
-          runbook: docs/operations/alerts.md#chainfireproposalsfail
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireproposalsfail
 
       - alert: ChainfireFollowerUnheard
         expr: max by (job, peer) (chainfire_raft_follower_unheard_seconds) > 30
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: "The leader has had no response from member {{ $labels.peer }} for {{ $value | humanizeDuration }}."
           action: Check that the member is running and reachable at its peer address. Until it is back, the cluster tolerates one failure fewer.
-          runbook: docs/operations/alerts.md#chainfirefollowerunheard
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerunheard
 
       - alert: ChainfireFollowerLags
         expr: max by (job, peer) (chainfire_raft_follower_lag_entries) > 2000
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.peer }} lags behind the leader by {{ $value | humanize }} log entries."
           action: Check the member's disk (chainfire_log_commit_seconds) and its network connection to the leader.
-          runbook: docs/operations/alerts.md#chainfirefollowerlags
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerlags
 
       - alert: ChainfireFollowerLostEntries
         expr: max by (job, peer) (increase(chainfire_raft_follower_lost_entries_total[1h])) > 0
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.peer }} lost log entries that it had acknowledged."
           action: The leader resent the entries. Check the member's disk, and whether its data directory was restored from a copy. See /usr/share/doc/chainfire/faults.md.
-          runbook: docs/operations/alerts.md#chainfirefollowerlostentries
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirefollowerlostentries
 
       - alert: ChainfireOverloaded
         expr: sum by (instance) (rate(chainfire_requests_total{result="overloaded"}[5m])) > 1
@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is overloaded and rejects {{ $value | humanize }} requests per second."
           action: Balance the clients across the nodes, or raise limits.node_requests_max if memory allows.
-          runbook: docs/operations/alerts.md#chainfireoverloaded
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireoverloaded
 
       - alert: ChainfireConnectionsRefused
         expr: sum by (instance, listener, reason) (rate(chainfire_refused_connections_total[5m])) > 1
@@ -191,7 +191,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections to its {{ $labels.listener }} listener: {{ $labels.reason }}."
           action: Check for a misconfigured or unknown client that keeps connecting, or a connection limit that is too low.
-          runbook: docs/operations/alerts.md#chainfireconnectionsrefused
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireconnectionsrefused
 
       - alert: ChainfireActorRestarts
         expr: increase(chainfire_actor_restarts_total[15m]) > 0
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "The {{ $labels.actor }} actor of {{ $labels.instance }} failed and was restarted."
           action: This is a bug in Chainfire. Keep the node's log and report it.
-          runbook: docs/operations/alerts.md#chainfireactorrestarts
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireactorrestarts
 
       - alert: ChainfireDatabaseNearlyFull
         expr: chainfire_database_used_bytes / chainfire_database_limit_bytes > 0.8
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: "The {{ $labels.environment }} database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its limit."
           action: At the limit, the node stops. Delete keys and compact, or raise storage.state_map_bytes and restart the nodes one at a time.
-          runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredatabasenearlyfull
 
       # A full store, and a limit that other files have lowered, have alerts of their own.
       - alert: ChainfireSpaceNearlyFull
@@ -221,7 +221,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its space."
           action: At the limit, the cluster refuses writes that add data. Delete keys and compact, raise storage.quota_bytes on every member, or add disk space.
-          runbook: docs/operations/alerts.md#chainfirespacenearlyfull
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirespacenearlyfull
 
       - alert: ChainfireNoSpace
         expr: chainfire_no_space == 1
@@ -230,7 +230,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is out of space; the cluster refuses writes that add data."
           action: Run "chainfire doctor". If it names a disk, free space there. Otherwise delete keys and compact, or raise storage.quota_bytes on every member. Writes then resume automatically.
-          runbook: docs/operations/alerts.md#chainfirenospace
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenospace
 
       - alert: ChainfireDiskFull
         expr: chainfire_disk_missing_bytes{purpose="replication"} > 0
@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not follow the leader; its disk lacks {{ $value | humanize1024 }}B."
           action: Remove other files from its disk, or enlarge it. The member then catches up automatically.
-          runbook: docs/operations/alerts.md#chainfirediskfull
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirediskfull
 
       - alert: ChainfireDiskLow
         expr: chainfire_disk_missing_bytes{purpose="maintenance"} > 0
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks {{ $value | humanize1024 }}B of disk space for a snapshot, a defragmentation or a large delete."
           action: Remove other files from its disk, or enlarge it.
-          runbook: docs/operations/alerts.md#chainfiredisklow
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredisklow
 
       - alert: ChainfireBackupOld
         expr: time() - chainfire_backup_last_seconds > 2 * chainfire_backup_interval_seconds and chainfire_backup_interval_seconds > 0
@@ -260,7 +260,7 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
           action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
-          runbook: docs/operations/alerts.md#chainfirebackupold
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirebackupold
 
       - alert: ChainfireBackupsFail
         expr: increase(chainfire_backups_failed_total[1h]) > 2 or min_over_time(chainfire_backup_failing[5m]) == 1
@@ -269,7 +269,7 @@ groups:
         annotations:
           summary: "Scheduled backups or the backup command are failing on {{ $labels.instance }}."
           action: The node's log gives the cause. Check the backup disk and the command that copies the backups.
-          runbook: docs/operations/alerts.md#chainfirebackupsfail
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirebackupsfail
 
       # By job, so that a change of leader does not restart the wait.
       - alert: ChainfireArchiveBehind
@@ -280,7 +280,7 @@ groups:
         annotations:
           summary: The archive is behind, or requests to it fail.
           action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
-          runbook: docs/operations/alerts.md#chainfirearchivebehind
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchivebehind
 
       - alert: ChainfireArchiveGap
         expr: increase(chainfire_archive_gaps_total[1h]) > 0
@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: The archive has a new gap, or has lost objects.
           action: Run "chainfire doctor" to see what is lost. The log of {{ $labels.instance }} gives the cause.
-          runbook: docs/operations/alerts.md#chainfirearchivegap
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchivegap
 
       - alert: ChainfireArchiveForked
         expr: increase(chainfire_archive_forks_total[1h]) > 0
@@ -298,7 +298,7 @@ groups:
         annotations:
           summary: Another cluster has written to the archive, so this one continues in a new directory.
           action: Find and stop the copy of a member. "chainfire doctor" names the new directory.
-          runbook: docs/operations/alerts.md#chainfirearchiveforked
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirearchiveforked
 
       - alert: ChainfireDamageFound
         expr: increase(chainfire_damage_found_total[1h]) > 0
@@ -307,7 +307,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} detected {{ $labels.kind }} corruption on its disk."
           action: The node repairs the data from its peers; its log names the file and the record. Check the machine's disk and memory, and replace them if this recurs.
-          runbook: docs/operations/alerts.md#chainfiredamagefound
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfiredamagefound
 
       - alert: ChainfireCertificateExpires
         expr: chainfire_tls_certificate_not_after_seconds - time() < 7 * 86400
@@ -316,7 +316,7 @@ groups:
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within a week."
           action: The first to expire may be an issuer in its chain or a CA. Replace the files; the node reloads them without a restart. If you already have, the node's log says why it cannot load them.
-          runbook: docs/operations/alerts.md#chainfirecertificateexpires
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirecertificateexpires
 
       - alert: ChainfireAccessKeyExpires
         expr: max by (job) (chainfire_access_key_ends_seconds) - time() < 7 * 86400 and max by (job) (chainfire_access_key_ends_seconds) > 0
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: An access key expires within a week.
           action: Find it with "chainfire key list", and rotate it with "chainfire key rotate USER".
-          runbook: docs/operations/alerts.md#chainfireaccesskeyexpires
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireaccesskeyexpires
 
       - alert: ChainfireRequestsRefused
         expr: sum by (instance, reason) (rate(chainfire_auth_refusals_total[5m])) > 0.2
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps refusing requests: {{ $labels.reason }}."
           action: The audit log shows the callers and operations. Typical causes are clock skew, a removed access key, a missing role or an attack.
-          runbook: docs/operations/alerts.md#chainfirerequestsrefused
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirerequestsrefused
 
       - alert: ChainfireAuditLost
         expr: increase(chainfire_audit_lost_total[15m]) > 0
@@ -344,7 +344,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} dropped {{ $value | humanize }} audit log lines."
           action: The disk is failing, full or too slow. Check the node's log, and free disk space or move audit.file to another disk.
-          runbook: docs/operations/alerts.md#chainfireauditlost
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireauditlost
 
       - alert: ChainfireNoAuthentication
         expr: chainfire_insecure_no_auth == 1
@@ -354,4 +354,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has authentication disabled and accepts any client."
           action: The node was started with --insecure-no-auth, which is for testing only. Restart it with a cluster key.
-          runbook: docs/operations/alerts.md#chainfirenoauthentication
+          runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfirenoauthentication

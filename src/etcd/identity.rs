@@ -31,9 +31,6 @@ use crate::runtime::blocking;
 use crate::service::{Caller, CallerRefused};
 use crate::sync::Mutex;
 
-/// The reason for refusing a token, in the log and the metrics.
-const INVALID_TOKEN: &str = "invalid_token";
-
 /// How long a connection may stay open without an authenticated request, under `chainfire serve`.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -170,7 +167,7 @@ impl Api {
         let reason = match failure {
             failure if *failure == Failure::INVALID_CERTIFICATE => "invalid_certificate",
             failure if [Failure::NO_USER, Failure::UNTRUSTED].contains(failure) => "no_credentials",
-            failure if *failure == Failure::INVALID_TOKEN => INVALID_TOKEN,
+            failure if *failure == Failure::INVALID_TOKEN => "invalid_token",
             _ => return,
         };
         self.refuse(reason, None, remote);
@@ -183,15 +180,7 @@ impl Api {
             access_key_id,
             remote,
         });
-        if !self.may_log_refusal() {
-            return;
-        }
-        if reason == INVALID_TOKEN {
-            tracing::warn!(
-                %remote, reason,
-                "refused an etcd client whose token has expired or is invalid; it must log in again"
-            );
-        } else {
+        if self.may_log_refusal() {
             let or = if self.is_open() {
                 "; ETCD_TRUST_NETWORK=true serves all clients, except those with an Origin header that --cors does not name"
             } else {
@@ -199,7 +188,7 @@ impl Api {
             };
             tracing::warn!(
                 %remote, reason,
-                "refused an etcd client; it needs a user name and password, or a client certificate{or}"
+                "refused an etcd client; it needs a user name and password, a token that has not expired, or a client certificate{or}"
             );
         }
     }

@@ -126,7 +126,7 @@ async fn an_unavailable_node_is_not_an_authentication_failure() {
     let message = error(&run(&node, &["get", "k", "--timeout", "2s"], "").await);
     assert!(!node.ranges().is_empty(), "the node refused the request");
     assert!(
-        message.starts_with("chainfire: unavailable: ") && message.contains("--timeout"),
+        message.starts_with("chainfire: unavailable: ") && message.contains("--endpoints"),
         "{message}"
     );
 }

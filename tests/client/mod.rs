@@ -248,7 +248,7 @@ async fn the_lowest_unanswered_sequence_never_passes_a_pending_write() {
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
     client.put("k", "0").await.unwrap();
-    node.fail([overloaded(200)]);
+    node.fail([overloaded(1_000)]);
     let slow = tokio::spawn({
         let put = client.put("slow", "v");
         async move { put.await }
