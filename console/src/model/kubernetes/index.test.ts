@@ -5,6 +5,7 @@ import UNUSUAL from "../../../../tests/kubernetes/unusual.jsonl?raw";
 import { bytesFromBase64, type Bytes } from "../bytes";
 import { formatOf, sharedFormat } from "../values";
 import { decodeObject } from ".";
+import { isText } from "./text";
 
 function records<T>(file: string): (T & { bytes: Bytes })[] {
   const parsed = JSON.parse(`[${file.trim().replaceAll("\n", ",")}]`) as (T & { value: string })[];
@@ -58,6 +59,11 @@ describe("a Kubernetes object", () => {
     expect(decodeObject(withSpec(`"${"a".repeat(3 << 20)}"`))).not.toBeNull();
     expect(decodeObject(withSpec(`"${"a".repeat(4 << 20)}"`))).toBeNull();
     expect(decodeObject(withSpec(`${"[".repeat(90)}${"0,".repeat(100_000)}0${"]".repeat(90)}`))).toBeNull();
+  });
+
+  it("tells invalid UTF-8 from an encoded replacement character", () => {
+    const values = ["", "\xc3\xa9", "\xef\xbf\xbd", "\xff", "\xef\xbf", "\xe2\xef\xbf\xbd", "\xed\xa0\x80"];
+    expect(values.filter((value) => isText(value as Bytes))).toEqual(values.slice(0, 3));
   });
 
   it("is compared in decoded form, unless that would hide the difference", () => {

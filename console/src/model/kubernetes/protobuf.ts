@@ -1,7 +1,7 @@
 // Converts an object from Kubernetes' protobuf encoding to JSON.
 import { textFromBytes, type Bytes } from "../bytes";
 import { fieldsOf, type Field, type Fields } from "./schema";
-import { base64, list, lossy, object, string, type Members } from "./text";
+import { base64, isText, list, lossy, object, string, type Members } from "./text";
 import { asBytes, asMessage, asNumber, bytesAt, malformed, numberAt, only, parse } from "./wire";
 import type { Message, Value } from "./wire";
 
@@ -102,8 +102,7 @@ function embeddedJson(bytes: Bytes): string {
 /** Guesses the type: a line of text, a message, any other text, or else bytes. */
 function unknown(value: Value, depth: number): string {
   if (typeof value === "bigint") return String(value);
-  const isText = () => /^[\0-\x7f]*$/.test(value) || textFromBytes(value) !== null;
-  const message = depth > DEPTH_MAX || (!/[^ -\xff]/.test(value) && isText()) ? null : parse(value);
+  const message = depth > DEPTH_MAX || (!/[^ -\xff]/.test(value) && isText(value)) ? null : parse(value);
   if (message !== null) return object(membersOf(undefined, message, depth));
-  return isText() ? string(value) : base64(value);
+  return isText(value) ? string(value) : base64(value);
 }
