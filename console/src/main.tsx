@@ -8,6 +8,7 @@ import "./styles/dialogs.css";
 import "./styles/tables.css";
 import "./styles/frame.css";
 import "./styles/pages.css";
+import "./styles/load.css";
 import "./styles/key-pane.css";
 import "./styles/past.css";
 import "./styles/keys.css";

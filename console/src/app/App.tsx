@@ -6,6 +6,7 @@ import { AccessPage } from "../pages/access/AccessPage";
 import { AuditPage } from "../pages/audit/AuditPage";
 import { KeysPage } from "../pages/keys/KeysPage";
 import { LeasesPage } from "../pages/leases/LeasesPage";
+import { LoadPage } from "../pages/load/LoadPage";
 import { MembersPage } from "../pages/members/MembersPage";
 import { OverviewPage } from "../pages/overview/OverviewPage";
 import { SignInPage } from "../pages/sign-in/SignInPage";
@@ -15,6 +16,7 @@ import { Shell, pagesFor } from "./Shell";
 
 const CONTENT: Record<PageName, () => preact.JSX.Element> = {
   overview: OverviewPage,
+  load: LoadPage,
   keys: KeysPage,
   leases: LeasesPage,
   members: MembersPage,

@@ -15,6 +15,7 @@ const SHORTCUTS: [title: string, keys: [keys: string, does: string][]][] = [
       ["Esc", "close a dialog"],
     ],
   ],
+  ["Load", [["p", "pause or resume"]]],
   [
     "Keys",
     [

@@ -10,6 +10,7 @@ import { usePageShortcuts, useShortcuts } from "./shortcuts";
 
 const TITLES: Record<PageName, string> = {
   overview: "Overview",
+  load: "Load",
   keys: "Keys",
   leases: "Leases",
   members: "Members",
@@ -17,7 +18,7 @@ const TITLES: Record<PageName, string> = {
   audit: "Audit",
 };
 
-const FOR_ROOT: readonly PageName[] = ["access", "audit"];
+const FOR_ROOT: readonly PageName[] = ["load", "access", "audit"];
 
 /** The pages of which a user may see something. */
 export function pagesFor(session: Session): readonly PageName[] {

@@ -19,12 +19,13 @@ export interface Loaded<T> {
 
 /**
  * Loads when `inputs` change, and then every `everyMs` while the page is visible. An error keeps the
- * value that was there before.
+ * value that was there before, and so does a pause.
  */
 export function useLoad<T>(
   load: (connection: Connection, signal: AbortSignal) => Promise<T>,
   inputs: readonly unknown[],
   everyMs = 0,
+  isPaused = false,
 ): Loaded<T> {
   const { connection } = useSession();
   const [state, setState] = useState<{ value: T | null; error: unknown }>({ value: null, error: null });
@@ -34,6 +35,7 @@ export function useLoad<T>(
   const loadedFor = useRef<readonly unknown[]>(inputs);
 
   useEffect(() => {
+    if (isPaused) return;
     const controller = new AbortController();
     const isNew = loadedFor.current.some((input, index) => input !== inputs[index]);
     loadedFor.current = inputs;
@@ -47,7 +49,7 @@ export function useLoad<T>(
       }
     });
     return () => controller.abort();
-  }, [connection, round, everyMs, ...inputs]);
+  }, [connection, round, everyMs, isPaused, ...inputs]);
 
   return { ...state, reload: () => setRound((number) => number + 1) };
 }

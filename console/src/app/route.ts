@@ -2,7 +2,7 @@ import { signal } from "@preact/signals";
 
 import { bytesFromPercent, percentFromBytes, type Bytes } from "../model/bytes";
 
-export const PAGES = ["overview", "keys", "leases", "members", "access", "audit"] as const;
+export const PAGES = ["overview", "load", "keys", "leases", "members", "access", "audit"] as const;
 export type PageName = (typeof PAGES)[number];
 
 /** Where one is: `#/keys?prefix=web%2F&key=web%2Fa`. Parameters are bytes, as keys are. */

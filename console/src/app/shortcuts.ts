@@ -5,6 +5,7 @@ import { go, type PageName } from "./route";
 /** What `g` and a letter open. */
 export const PAGE_LETTERS: Record<string, PageName> = {
   o: "overview",
+  t: "load",
   k: "keys",
   l: "leases",
   m: "members",

@@ -1,0 +1,112 @@
+// The load of the cluster by client and by prefix, its slow requests and its throttles.
+import { bytesFromText, readable, type Bytes } from "./bytes";
+import { rangeInWords, type KeyRange } from "./ranges";
+import { count, size } from "./words";
+
+/** A node reports only this much of a slow request's key. */
+const KEY_BYTES_MAX = 128;
+
+export interface Load {
+  /** When the report arrived. */
+  at: Date;
+  /** A member that has an error is missing from everything else. */
+  members: { name: string; error: string | null }[];
+  total: Rates;
+  /** The busiest is first. */
+  clients: { client: Client; load: Rates }[];
+  /** The busiest is first. */
+  prefixes: { prefix: Bytes; load: Rates }[];
+  /** The latest is first. */
+  slowRequests: SlowRequest[];
+  throttles: Throttle[];
+}
+
+export interface Rates {
+  requests_per_second: number;
+  received_bytes_per_second: number;
+  sent_bytes_per_second: number;
+  time_ms_per_second: number;
+  leases_per_second: number;
+  watches: number;
+}
+
+export interface Client {
+  user: string;
+  address: string;
+  agent: string;
+}
+
+export interface SlowRequest {
+  member: string;
+  at: Date;
+  operation: string;
+  client: Client;
+  range: KeyRange;
+  count: number;
+  bytes: number;
+  tookMs: number;
+  phases: Phases;
+}
+
+const PHASES = ["queue", "disk", "quorum", "leader", "apply", "read", "send"] as const;
+
+/** A phase is null if the request has none, or the node cannot know it. */
+export type Phases = Partial<Record<`${(typeof PHASES)[number]}_ms`, number | null>>;
+
+/** A rate of 0 is unlimited. A disconnection ignores the other fields. */
+export interface Limit {
+  disconnect: boolean;
+  prefix: Bytes;
+  requestsPerSecond: number;
+  bytesPerSecond: number;
+}
+
+export interface Throttle extends Limit {
+  /** A user or an address. */
+  client: string;
+  remainingMs: number;
+  /** The members that enforce it. */
+  members: string[];
+}
+
+/** Returns a name that a client chose, with its invisible characters spelled out as in a key. */
+export function readableName(name: string): string {
+  return readable(bytesFromText(name));
+}
+
+/** Returns each member that is missing from a report, with the reason. */
+export function missingMembers({ members }: Pick<Load, "members">): string[] {
+  return members.filter(({ error }) => error !== null).map(({ name, error }) => `${name} (${error})`);
+}
+
+/** Returns the members that reported without the throttle, as they do after a restart. */
+export function membersWithout(throttle: Throttle, { members }: Pick<Load, "members">): string[] {
+  const reported = members.filter(({ error }) => error === null).map(({ name }) => name);
+  return reported.filter((name) => !throttle.members.includes(name));
+}
+
+/** Whether a throttle of this user or address applies to a client. */
+export function appliesTo(name: string, { user, address }: Client): boolean {
+  return name === user || name === address;
+}
+
+export function limitInWords({ disconnect, prefix, requestsPerSecond, bytesPerSecond }: Limit): string {
+  if (disconnect) return "disconnected";
+  const rates = [
+    ...(requestsPerSecond > 0 ? [count(requestsPerSecond, "request")] : []),
+    ...(bytesPerSecond > 0 ? [size(bytesPerSecond)] : []),
+  ];
+  return `${rates.join(" and ")} per second${prefix === "" ? "" : ` under ${readable(prefix)}`}`;
+}
+
+/** A range whose key was truncated has lost its shape, so only its start is shown. */
+export function slowRangeInWords(range: KeyRange): string {
+  return range.key.length >= KEY_BYTES_MAX ? `${readable(range.key)}…` : rangeInWords(range);
+}
+
+/** Returns the phases that took any time, the longest first. */
+export function longestPhases(phases: Phases): { name: string; ms: number }[] {
+  return PHASES.map((name) => ({ name, ms: phases[`${name}_ms`] ?? 0 }))
+    .filter(({ ms }) => ms > 0)
+    .toSorted((one, other) => other.ms - one.ms);
+}
