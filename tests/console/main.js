@@ -6,6 +6,7 @@ import * as cluster from "./walks/cluster.js";
 import * as finding from "./walks/finding.js";
 import * as keys from "./walks/keys.js";
 import * as kubernetes from "./walks/kubernetes.js";
+import * as load from "./walks/load.js";
 import * as opening from "./walks/opening.js";
 import * as people from "./walks/people.js";
 import * as rights from "./walks/rights.js";
@@ -42,6 +43,7 @@ async function walk() {
   await finding.walk({ ...place, page });
   await kubernetes.walk({ ...place, page });
   await opening.walk(place);
+  await load.walk(place);
 }
 
 let failure = null;

@@ -19,6 +19,8 @@ const LAUNCHER = fileURLToPath(new URL("../harness/launch", import.meta.url));
 export class Nodes {
   /** The address of each node's console, by its name. */
   pages = {};
+  /** The process ID of each node, by its name. */
+  #pids = {};
   #binary;
   #directory = mkdtempSync(join(tmpdir(), "chainfire-console-"));
   /** Each process, with the signal that ends it at once. */
@@ -48,7 +50,16 @@ export class Nodes {
     }
     this.client ??= / client=(\S+)/.exec(ready)[1];
     this.pages[name] = `http://${/ http=(\S+)/.exec(ready)[1]}/ui/`;
+    this.#pids[name] = Number(/ pid=(\d+)/.exec(ready)[1]);
     return { page: this.pages[name] };
+  }
+
+  /** Suspends nodes, and returns a function that resumes them. */
+  suspend(...names) {
+    const send = (signal) =>
+      names.forEach((name) => process.kill(this.#pids[name], signal));
+    send("SIGSTOP");
+    return () => send("SIGCONT");
   }
 
   /** Runs a command that lasts; it is ended with the nodes. */
@@ -102,10 +113,12 @@ export class Nodes {
     return file;
   }
 
+  async keyOf(user) {
+    return keyIn(await this.credentialsOf(user));
+  }
+
   get rootKey() {
-    const file = readFileSync(this.#file("a/root-credentials.toml"), "utf8");
-    const field = (name) => new RegExp(`^${name} = "(.*)"$`, "m").exec(file)[1];
-    return { id: field("access_key_id"), secret: field("secret_access_key") };
+    return keyIn(this.#file("a/root-credentials.toml"));
   }
 
   async stop() {
@@ -130,4 +143,10 @@ export class Nodes {
       CHAINFIRE_CREDENTIALS: this.#file("a/root-credentials.toml"),
     };
   }
+}
+
+function keyIn(path) {
+  const file = readFileSync(path, "utf8");
+  const field = (name) => new RegExp(`^${name} = "(.*)"$`, "m").exec(file)[1];
+  return { id: field("access_key_id"), secret: field("secret_access_key") };
 }
