@@ -111,6 +111,9 @@ async fn an_expired_certificate_is_reported_and_not_trusted() {
     server.wait_for_metric(line).await;
     let expired = refusal(server.client().tls(authority.client())).await;
     assert!(expired.contains("has expired or is not valid yet"), "{expired}");
+    let stream = tokio::net::TcpStream::connect(server.node.http_addr()).await.expect("HTTP");
+    let readiness = super::http::get_path(stream, "/readyz").await;
+    assert!(readiness.contains("the certificate for clients has expired"), "{readiness}");
     server.node.shutdown().await;
 }
 

@@ -32,9 +32,13 @@ fn connector(ca: &Path) -> TlsConnector {
     TlsConnector::from(Arc::new(client_config(ca)))
 }
 
-async fn get(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> String {
-    let request = b"GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.expect("sent");
+async fn get(stream: impl AsyncRead + AsyncWrite + Unpin) -> String {
+    get_path(stream, "/livez").await
+}
+
+pub async fn get_path(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str) -> String {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.expect("sent");
     let mut response = Vec::new();
     // A rejected client gets no response, or a TLS alert.
     let _ = stream.read_to_end(&mut response).await;

@@ -57,6 +57,8 @@ struct Loaded {
     configs: [Arc<ServerConfig>; 2],
     clients: Option<Arc<dyn ClientCertVerifier>>,
     not_after: Option<u64>,
+    /// The expiry of the server's own certificate.
+    own_not_after: Option<u64>,
 }
 
 /// A fingerprint of files' metadata, which reveals whether they have changed.
@@ -139,6 +141,13 @@ impl TlsServer {
         self.state.current.read().unwrap_or_else(PoisonError::into_inner).not_after
     }
 
+    /// Returns whether every client that verifies this server refuses it as expired. Issuers and
+    /// CAs do not count, because a client may know a renewed one.
+    pub(crate) fn has_expired(&self, now_seconds: u64) -> bool {
+        let current = self.state.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.own_not_after.is_some_and(|end| end < now_seconds)
+    }
+
     pub(super) fn client_verifier(&self) -> Option<Arc<dyn ClientCertVerifier>> {
         self.state.current.read().unwrap_or_else(PoisonError::into_inner).clients.clone()
     }
@@ -208,7 +217,8 @@ fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, Tl
     let configs = for_versions(|versions| {
         config(files, policy, clients.clone(), versions, chain.clone(), key.clone_key())
     })?;
-    Ok(Loaded { configs, clients, not_after })
+    let own_not_after = chain.first().and_then(|own| validity::not_after(own));
+    Ok(Loaded { configs, clients, not_after, own_not_after })
 }
 
 fn client_verifier(

@@ -382,9 +382,18 @@ impl Running {
 
     fn readiness(&self) -> Readiness {
         let (handles, raft) = (self.actors.handles.clone(), self.actors.handles.raft.clone());
-        Readiness::new(&self.prepared.config.http, move |deadline| {
-            let handles = handles.clone();
+        let Prepared { config, certificates, .. } = &self.prepared;
+        // etcd's probes ignore certificates.
+        let servers = [&certificates.client, &certificates.http].into_iter().flatten();
+        let servers = Vec::from_iter(servers.filter(|_| config.etcd_mode.is_none()).cloned());
+        Readiness::new(&config.http, move |deadline| {
+            let (handles, now_seconds) = (handles.clone(), crate::clock::wall().as_secs());
+            let has_expired = servers.iter().any(|server| server.has_expired(now_seconds));
             async move {
+                if has_expired {
+                    let reason = "the certificate for clients has expired".to_owned();
+                    return Err(RequestError::Unavailable { reason });
+                }
                 handles.check_ready(deadline).await?;
                 handles.raft.hear_leader(deadline).await?;
                 if handles.raft.access().is_importing() {
