@@ -140,8 +140,11 @@ impl Meter {
             Activity::Idle if self.is_sending => self.times.add(Phase::Send, from, now),
             Activity::Idle | Activity::Waiting => self.times.add(Phase::Queue, from, now),
             Activity::Working => {
-                let took = now.saturating_duration_since(from);
-                self.subject.counts.time_us += u64::try_from(took.as_micros()).unwrap_or(0);
+                // A request that is expected to be slow mostly waits, as for a member that is down.
+                if self.subject.name.is_some() {
+                    let took = now.saturating_duration_since(from);
+                    self.subject.counts.time_us += u64::try_from(took.as_micros()).unwrap_or(0);
+                }
                 let (raft, stage) = (&self.backend.raft, std::mem::take(&mut self.marks.stage));
                 self.times.add_stage(from, stage, now);
                 if let Stage::Applied(index) = stage
