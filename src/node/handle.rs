@@ -87,6 +87,7 @@ impl Node {
 
     /// Applies `client_limits`, `limits.user_requests_per_second` and `limits.user_bytes_per_second`
     /// of `config` to later requests.
+    #[cfg(feature = "cli")]
     pub(crate) fn apply_limits(&self, config: &NodeConfig) {
         self.lifecycle.apply_limits(config);
     }

@@ -63,6 +63,7 @@ impl Lifecycle {
     }
 
     /// Applies the rate limits of `config`. They also hold after a repair.
+    #[cfg(feature = "cli")]
     pub(super) fn apply_limits(&self, config: &NodeConfig) {
         self.current.lock().load.apply_limits(config);
     }
