@@ -163,6 +163,8 @@ class Operator:
             client = self.recorder.clients[member]
             expect(not client.attempt("Range", **ALL, serializable=True), "the emptied etcd serves reads")
             self.stop(member)
+            # Its new directory belongs to that other cluster, so Chainfire would wait there for ever.
+            shutil.rmtree(member.data)
         return True
 
     def replace_learner(self, _):
