@@ -6,6 +6,7 @@ import re
 import shutil
 import signal
 import struct
+import threading
 import time
 from pathlib import Path
 
@@ -237,6 +238,29 @@ def changed_seal(cluster):
     for revision in revisions:
         cluster.restore(KEY, f"--to-revision={revision}")
     expect(f"reached revision {revisions[-1]} " in cluster.restore(), "an unsealed archive needs a key")
+
+
+def seal_during_snapshot(cluster):
+    """A member that does not seal stops and uploads its writes, while the leader uploads the first sealed snapshot."""
+    cluster.begin("abc", 'archive_interval_ms = "1h"\narchive_seal = false')
+    (first, second, _), reached, released = cluster.members, threading.Event(), threading.Event()
+
+    def hold_parts(request):
+        if request.command == "PUT" and "/part/" in request.path:
+            reached.set()
+            released.wait()
+
+    cluster.proxy.observe = hold_parts
+    set_seal(cluster, first, "true")
+    make_leader(cluster, first)
+    wait_for("a part of the snapshot", reached.is_set)
+    revisions = [put(second, b"key") for _ in range(4)]
+    client_of(second).call("Range", key=b"key")
+    set_seal(cluster, second, "false")
+    released.set()
+    first.wait_logged("archived a snapshot")
+    for revision in revisions:
+        cluster.restore(KEY, f"--to-revision={revision}")
 
 
 def unsealed_object(cluster):

@@ -47,6 +47,8 @@ class Proxy(http.server.ThreadingHTTPServer):
         self.fault, self.uploads, self.tokens = lambda: None, [], []
         # The number of objects in each page of a listing of the log.
         self.listed = []
+        # Receives each request first, and may delay it.
+        self.observe = lambda _: None
         # Whether the conditions of uploads are "kept", "refused" or "ignored".
         self.conditions, self.wrap = "kept", lambda listener: listener
         if certificate:
@@ -87,6 +89,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         body, fault = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.server.fault()
+        self.server.observe(self)
         if "AssumeRoleWithWebIdentity" in self.path + repr(body[:2000]):
             return self.respond(200, self.assume_role(self.path + body.decode()))
         if fault == "slow down":

@@ -21,6 +21,8 @@ pub(super) enum Failure {
     LogPurged,
     #[error("the new snapshot, or the log after it, cannot be read back")]
     NotRestorable,
+    #[error("a member without archive_seal has continued the log during the snapshot")]
+    UnsealedLog,
     #[error("nothing expires: {0}")]
     Expiry(Box<Self>),
     #[error(transparent)]

@@ -12,7 +12,7 @@ use super::{Archiver, Backoff, Failure, TICK};
 use crate::clock::wall_ms;
 use crate::runtime::blocking;
 use crate::storage::StorageError;
-use crate::storage::archive::{Archive, Claim, Manifest, Name, OBJECT_BYTES};
+use crate::storage::archive::{Archive, Claim, LogObject, Manifest, Name, OBJECT_BYTES};
 use crate::storage::state::Export;
 use crate::types::archive::{NotArchived, Point};
 use crate::types::snapshot_stream::StreamCursor;
@@ -162,7 +162,7 @@ impl Archiver {
         archive: &Archive,
         newest: Option<Point>,
     ) -> Result<Point, Failure> {
-        self.wait_for_claim(archive).await?;
+        let first_claim = self.wait_for_claim(archive).await?;
         let export = Arc::new(self.handles.snapshot.open_export().await?);
         let index = export.header().last_log_id.map_or(0, |it| it.index);
         // It must sort after a snapshot of the same state that it replaces, whatever the clock says.
@@ -190,6 +190,9 @@ impl Archiver {
         self.wait_for_log(index).await;
         let (claim, manifest) =
             (self.wait_for_claim(archive).await?, Manifest { head: export.head().clone(), parts });
+        if self.config.archive_seal && claim != first_claim {
+            Box::pin(check_sealed_after(archive, index)).await?;
+        }
         self.put_claimed(archive, claim, Name::Snapshot(point), manifest, self.config.archive_seal)
             .await?;
         tracing::info!(%point, parts, "archived a snapshot");
@@ -236,4 +239,16 @@ impl Archiver {
             keep_s => interval.min(Duration::from_secs(keep_s)),
         }
     }
+}
+
+/// Fails if another member has uploaded entries after `index` without a seal. A restore would refuse
+/// them after a sealed snapshot at that index.
+async fn check_sealed_after(archive: &Archive, index: u64) -> Result<(), Failure> {
+    for (log, _) in archive.catalog_from(index, false).await?.after(index) {
+        let (_, is_sealed) = archive.get::<LogObject>(Name::Log(*log)).await?;
+        if !is_sealed {
+            return Err(Failure::UnsealedLog);
+        }
+    }
+    Ok(())
 }
