@@ -77,6 +77,24 @@ async fn a_throttled_administrator_keeps_its_leases_and_can_lift_the_throttle() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_throttle_outlasts_a_restart_of_each_member_in_turn() {
+    let mut cluster = Cluster::start(3);
+    cluster.leader().await;
+    succeed(&cluster, "throttle 127.0.0.1 --for 10m --disconnect");
+    for member in 0..3 {
+        cluster.nodes[member].kill();
+        cluster.nodes[member].start();
+        cluster.nodes[member].wait_ready();
+        let client = cluster.client_of(member);
+        eventually("the restarted member refused the client", async || {
+            let refused = client.get("key").await.err()?.to_string();
+            refused.contains("disconnected this client").then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_slow_write_has_one_line_with_its_phases_and_without_its_value() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].set_config("[limits]\nslow_request_ms = 1\n");

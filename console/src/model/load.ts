@@ -79,7 +79,7 @@ export function missingMembers({ members }: Pick<Load, "members">): string[] {
   return members.filter(({ error }) => error !== null).map(({ name, error }) => `${name} (${error})`);
 }
 
-/** Returns the members that reported without the throttle, as they do after a restart. */
+/** Returns the members that reported without the throttle, such as one that was cut off when it was set. */
 export function membersWithout(throttle: Throttle, { members }: Pick<Load, "members">): string[] {
   const reported = members.filter(({ error }) => error === null).map(({ name }) => name);
   return reported.filter((name) => !throttle.members.includes(name));

@@ -358,4 +358,14 @@ impl LeadershipWatch {
         }
         true
     }
+
+    /// Waits until the node knows a leader. Returns false if consensus has stopped.
+    pub(crate) async fn until_known(&mut self) -> bool {
+        while self.server.update().current_leader.is_none() {
+            if self.server.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
 }

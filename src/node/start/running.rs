@@ -72,6 +72,7 @@ impl Running {
         let peers = peers.collect();
         self.enter_cluster().await?;
         self.advertise_urls();
+        self.prepared.lifetime.tasks.root().run_job("throttles", backend.clone().copy_throttles());
         let readiness = self.readiness();
         let probes = listeners.metrics.into_iter().map(|it| self.serve_probes(it, &readiness));
         let probes: Vec<_> = probes.collect();

@@ -1,6 +1,7 @@
 //! What sessions and watchers do with the load of the node and of the cluster.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::client::ClientKey;
@@ -9,8 +10,9 @@ use super::throttles::Sender;
 use crate::access::Action;
 use crate::clock;
 use crate::service::authorization::CallerIdentity;
+use crate::service::backend::Backend;
 use crate::service::session::Session;
-use crate::types::load::{Counts, LoadRequest, MemberLoad};
+use crate::types::load::{Counts, LoadRequest, MemberLoad, NodeLoad};
 use crate::types::{KeyRange, RequestError};
 
 /// The reason that a disconnected client is given.
@@ -30,6 +32,22 @@ impl CallerIdentity {
     pub(super) fn key(&self) -> ClientKey {
         let sender = self.sender();
         ClientKey::new(sender.user, sender.address, &self.agent)
+    }
+}
+
+impl Backend {
+    /// Copies the throttles of the other members, once this node is in contact with its cluster.
+    /// A client that overloaded a member until it restarted then stays slowed.
+    pub(crate) async fn copy_throttles(self: Arc<Self>) {
+        if !self.raft.leadership().until_known().await {
+            return;
+        }
+        let members = self.members.load_of_each(&LoadRequest::Report, NodeLoad::default()).await;
+        for throttle in members.into_iter().flat_map(|it| it.load).flat_map(|it| it.throttles) {
+            if let Err(error) = self.load.throttles.copy(&throttle, clock::monotonic()) {
+                tracing::warn!(client = ?throttle.client, %error, "a throttle was not copied");
+            }
+        }
     }
 }
 

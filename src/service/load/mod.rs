@@ -7,7 +7,8 @@
 //! - Memory is bounded, however many clients and keys there are.
 //! - Only requests for keys are ever limited. Leases, logins and administration always pass, so
 //!   nobody loses a lease or is locked out.
-//! - Nothing here is replicated or stored. A node that restarts has no counts and no throttles.
+//! - Nothing here is replicated or stored. A node that starts has no counts, and copies the
+//!   throttles of the other members.
 
 mod calls;
 mod client;

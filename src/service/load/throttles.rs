@@ -126,10 +126,7 @@ impl Throttles {
         let mut rule = Rule::new(client, Bucket { rate, until, ..Bucket::default() });
         rule.throttle = Some((throttle.clone(), KeyRange::prefix(prefix.clone())));
         self.change(|rules| {
-            rules.remove(|it| {
-                let has_prefix = it.throttle.as_ref().is_some_and(|(it, _)| it.prefix == *prefix);
-                it.bucket.has_ended(now) || has_prefix && it.names(client)
-            });
+            rules.remove(|it| it.bucket.has_ended(now) || it.is_replaced_by(throttle));
             if rules.named.iter().filter(|it| it.throttle.is_some()).count() >= THROTTLES_MAX {
                 let reason = format!("there are already {THROTTLES_MAX} throttles; lift one");
                 return Err(RequestError::Refused { reason });
@@ -140,6 +137,12 @@ impl Throttles {
         let (duration_ms, disconnect) = (throttle.duration_ms, throttle.disconnect);
         tracing::warn!(?client, ?prefix, duration_ms, disconnect, "a client is throttled");
         Ok(())
+    }
+
+    /// Adds another member's throttle, unless this node has one for that client and prefix.
+    pub(super) fn copy(&self, throttle: &Throttle, now: Instant) -> Result<(), RequestError> {
+        let is_known = self.rules.read().named.iter().any(|rule| rule.is_replaced_by(throttle));
+        if is_known { Ok(()) } else { self.add(throttle, now) }
     }
 
     pub(super) fn lift(&self, client: &str) {
@@ -225,6 +228,11 @@ impl Rule {
     /// An address has several spellings.
     fn names(&self, client: &str) -> bool {
         self.client == client || self.address.is_some() && self.address == address_of(client)
+    }
+
+    fn is_replaced_by(&self, throttle: &Throttle) -> bool {
+        let has_prefix = self.throttle.as_ref().is_some_and(|(it, _)| it.prefix == throttle.prefix);
+        has_prefix && self.names(&throttle.client)
     }
 
     fn matches(&self, sender: Sender<'_>) -> bool {

@@ -79,8 +79,7 @@ export function ThrottleDialog({ client, load, onDone, onClose }: ThrottleDialog
         {disconnect
           ? "Its requests for keys are refused, and its watches end."
           : "Each member counts separately, and watches are not slowed."}{" "}
-        Lease renewals, logins and administration always pass. A member forgets its throttles when it
-        restarts.
+        Lease renewals, logins and administration always pass.
       </p>
     </Confirm>
   );
