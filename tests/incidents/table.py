@@ -68,7 +68,7 @@ INCIDENTS = [
              fires="PeerTooFar:c", may_fire="SlowPeer", doctor="a has too long a round trip to node 3",
              cure=[by_hand("Fix the network", f.distance(0))]),
     Incident("slow_link", "far", f.both(f.writes, f.distance(0.9)),
-             prepare=f.configure("abc", {"raft.round_trip_max_ms": 2_000}),
+             prepare=f.configure("abc", {"raft.round_trip_max_ms": 2_000, "raft.quorum_loss_probe_interval_ms": 8_000}),
              fires="SlowPeer:c", doctor="a gets slow responses from node 3",
              cure=[by_hand("Check the network", f.distance(0))]),
     Incident("follower_behind", "three", f.both(f.cut_off, f.many_entries(2_100)),
