@@ -5,16 +5,15 @@ import contextlib
 import math
 import os
 import statistics
-import subprocess
 import time
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from benches.compare.kubeadm import SYSTEMS, KubeadmCluster
 from benches.compare.measure import measure, run_load, say
 from benches.compare.report import MIB, conditions_line, table
-from benches.compare.servers import Chainfire, Cluster, Etcd, Node
+from benches.compare.servers import Cluster
 
 Figures = dict[str, Any]
 CONNECTIONS_MAX = 15
@@ -31,34 +30,6 @@ GRPC_WORKLOADS = {
     "put-64k": (8, "put --value-size 65536 --key-space 1000"),
     "put-1m": (4, "put --value-size 1000000 --key-space 100"),
 }
-
-
-class ChainfireByGrpc(Chainfire):
-    """Its clients log in."""
-
-    def __init__(self, parent: str, node_count: int, tools: dict[str, str]) -> None:
-        super().__init__(parent, node_count, tools)
-        self.load = tools["etcd_load"]
-        key = tomllib.loads(Path(self.credentials).read_text(encoding="utf-8"))
-        self.user = f"{key['access_key_id']}:{key['secret_access_key']}"
-
-    def load_command(self, workload: str, options: list[str]) -> list[str]:
-        endpoints = ",".join(node.etcd for node in self.nodes)
-        return [self.load, workload, "--endpoints", endpoints, "--user", self.user, *options]
-
-
-class EtcdAsByKubeadm(Etcd):
-    """With the tuning flags that kubeadm gives it."""
-
-    def command(self, node: Node) -> list[str]:
-        command = super().command(node)
-        usage = subprocess.run([command[0], "--help"], capture_output=True, text=True, check=False)
-        # etcd 3.7 has no experimental flags.
-        if "--feature-gates" in usage.stdout + usage.stderr:
-            flags = ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]
-        else:
-            flags = ["--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval=5s"]
-        return [*command, "--snapshot-count=10000", *flags]
 
 
 def settle(cluster: Cluster) -> None:
@@ -79,8 +50,8 @@ def device_written_bytes(directory: str) -> float:
 
 
 @contextlib.contextmanager
-def loaded(system: type[ChainfireByGrpc | EtcdAsByKubeadm], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
-    with system(directory, arguments.nodes, tools) as cluster:
+def loaded(system: str, arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
+    with KubeadmCluster(system, directory, arguments, tools) as cluster:
         options = ["--total", arguments.key_space, "--value-size", arguments.value_size, "--clients", 256]
         run_load(cluster, "load", options)
         yield cluster
@@ -113,12 +84,12 @@ def grpc(arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -
     """Return the figures of each round, by workload and system. Each round has new clusters."""
     results: dict[str, dict[str, list[Figures]]] = {name: {"chainfire": [], "etcd": []} for name in arguments.grpc}
     for number in range(1, arguments.rounds + 1):
-        for system in (ChainfireByGrpc, EtcdAsByKubeadm):
+        for system in SYSTEMS:
             with loaded(system, arguments, directory, tools) as cluster:
                 for name, rounds in results.items():
                     figures = measure_one(cluster, name, arguments)
-                    rounds[system.system].append(figures)
-                    say(f"round {number}: {name}: {system.system} {figures['ops_per_second']:.0f}/s")
+                    rounds[system].append(figures)
+                    say(f"round {number}: {name}: {system} {figures['ops_per_second']:.0f}/s")
     return results
 
 

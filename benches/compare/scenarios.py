@@ -6,7 +6,7 @@ import os
 import statistics
 import subprocess
 
-from benches.compare.etcd_api import ChainfireByGrpc, EtcdAsByKubeadm
+from benches.compare.kubeadm import SYSTEMS, KubeadmCluster
 from benches.compare.measure import say
 from benches.compare.report import conditions_line, table
 
@@ -20,13 +20,13 @@ def scenarios(arguments: argparse.Namespace, directory: str, tools: dict[str, st
     results: Results = {}
     for number in range(1, arguments.rounds + 1):
         for name in arguments.scenarios or SCENARIOS:
-            for system in (ChainfireByGrpc, EtcdAsByKubeadm):
-                with system(directory, arguments.nodes, tools) as cluster:
+            for system in SYSTEMS:
+                with KubeadmCluster(system, directory, arguments, tools) as cluster:
                     os.sync()
                     figures = json.loads(subprocess.check_output(cluster.load_command("scenario", [name])))
                 for figure, value in figures.items():
-                    results.setdefault(figure, {}).setdefault(system.system, []).append(value)
-                    say(f"round {number}: {figure}: {system.system} {value:.1f}")
+                    results.setdefault(figure, {}).setdefault(system, []).append(value)
+                    say(f"round {number}: {figure}: {system} {value:.1f}")
     return results
 
 

@@ -14,11 +14,11 @@ from benches.faults.disk import Disk
 from tests.harness import etcd
 from tests.harness.certificates import certificate
 from tests.harness.checks import CheckError, expect
+from tests.harness.delay import DelayingProxy
 from tests.harness.network import BRIDGE_ADDRESS, Host
 from tests.harness.process import Server, environment, run
 from tests.harness.waiting import TIMEOUT_S, wait_for
 from tests.harness.web import Json, http_get
-from tests.incidents.delay import DelayingProxy
 
 MIB = 1 << 20
 METRICS_PORT = 4604

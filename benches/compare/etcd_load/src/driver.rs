@@ -35,9 +35,6 @@ pub struct Options {
     /// Spread the connections over all endpoints, instead of opening all to the leader
     #[arg(long)]
     spread: bool,
-    /// Log in first
-    #[arg(long, value_name = "NAME:PASSWORD")]
-    user: Option<String>,
     /// For range: keys in a page, or 0 to count all keys instead [default: 100]
     #[arg(long, value_name = "N")]
     page: Option<u32>,
@@ -59,10 +56,7 @@ impl EtcdDriver {
         options: Options,
         plan: &Plan,
     ) -> Result<Self, String> {
-        let Options { spread, user, page } = options;
-        if let Some(user) = user {
-            Etcd::connect(endpoints, 1).await?.log_in(&user).await?;
-        }
+        let Options { spread, page } = options;
         let places = if spread { endpoints.to_vec() } else { vec![find_leader(endpoints).await?] };
         let etcd = Etcd::connect(&places, plan.connections).await?;
         for _ in 0..plan.connections {

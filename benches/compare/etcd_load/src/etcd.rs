@@ -1,5 +1,6 @@
 //! A minimal etcd client for the load generator.
 
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,15 +12,13 @@ use prost::Message;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::messages::{
-    AuthenticateRequest, AuthenticateResponse, Compare, LeaseGrantRequest, LeaseGrantResponse,
-    PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse,
-    TxnRequest, TxnResponse,
+    Compare, LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 
 /// The request timeout, which matches that of Chainfire's client.
@@ -42,8 +41,8 @@ pub struct Etcd {
     next: AtomicUsize,
 }
 
-/// The token that every request carries after a login.
-static TOKEN: OnceLock<AsciiMetadataValue> = OnceLock::new();
+/// The TLS settings of every connection, if it uses TLS.
+static TLS: OnceLock<ClientTlsConfig> = OnceLock::new();
 
 /// `Compare.CompareTarget.MOD`.
 const TARGET_MOD: i32 = 2;
@@ -109,7 +108,7 @@ impl Etcd {
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
         let responses =
-            grpc.streaming(with_token(requests), path, codec).await.map_err(describe)?;
+            grpc.streaming(Request::new(requests), path, codec).await.map_err(describe)?;
         Ok((sender, responses.into_inner()))
     }
 
@@ -142,16 +141,6 @@ impl Etcd {
         Ok((false, pairs.next().map_or(0, |pair| pair.mod_revision)))
     }
 
-    /// Logs in as `NAME:PASSWORD`, for all connections of the process.
-    pub async fn log_in(&self, user: &str) -> Result<(), String> {
-        let (name, password) = user.split_once(':').ok_or("expected NAME:PASSWORD")?;
-        let request = AuthenticateRequest { name: name.into(), password: password.into() };
-        let response: AuthenticateResponse =
-            self.call("/etcdserverpb.Auth/Authenticate", request).await?;
-        let token = response.token.parse().map_err(|_| "the token is not ASCII")?;
-        TOKEN.set(token).map_err(|_| "logged in twice".to_owned())
-    }
-
     async fn status(&self) -> Result<StatusResponse, String> {
         self.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await
     }
@@ -165,7 +154,7 @@ impl Etcd {
         let mut grpc = self.next_connection().await?.max_decoding_message_size(usize::MAX);
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
-        Ok(grpc.unary(with_token(request), path, codec).await.map_err(describe)?.into_inner())
+        Ok(grpc.unary(Request::new(request), path, codec).await.map_err(describe)?.into_inner())
     }
 
     async fn next_connection(&self) -> Result<Grpc<Channel>, String> {
@@ -176,12 +165,17 @@ impl Etcd {
     }
 }
 
-fn with_token<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    if let Some(token) = TOKEN.get() {
-        request.metadata_mut().insert("token", token.clone());
-    }
-    request
+/// Makes all later connections use mutual TLS, with `ca.crt`, `client.crt` and `client.key` from a
+/// directory.
+pub fn use_certificates(directory: &Path) -> Result<(), String> {
+    let read = |name| {
+        let path = directory.join(name);
+        std::fs::read(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+        .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
+    TLS.set(tls).map_err(|_| "the certificates are already set".to_owned())
 }
 
 /// Formats a status without its metadata, so that equal failures are counted together.
@@ -191,7 +185,12 @@ pub fn describe(status: Status) -> String {
 
 async fn open(endpoint: &str) -> Result<Channel, String> {
     let failed = |error| format!("cannot connect to {endpoint}: {error}");
-    Endpoint::from_shared(format!("http://{endpoint}"))
+    let target = match TLS.get() {
+        Some(tls) => Endpoint::from_shared(format!("https://{endpoint}"))
+            .and_then(|target| target.tls_config(tls.clone())),
+        None => Endpoint::from_shared(format!("http://{endpoint}")),
+    };
+    target
         .map_err(failed)?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(REQUEST_TIMEOUT)

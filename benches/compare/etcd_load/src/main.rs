@@ -9,6 +9,7 @@ mod scenarios;
 mod tool;
 mod watches;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -26,6 +27,9 @@ struct Arguments {
     #[arg(long, global = true, value_delimiter = ',', value_name = "A,B,C")]
     #[arg(default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
+    /// Use mutual TLS, with ca.crt, client.crt and client.key from this directory
+    #[arg(long, global = true, value_name = "DIRECTORY")]
+    certificates: Option<PathBuf>,
     #[command(flatten)]
     options: Options,
 }
@@ -48,7 +52,11 @@ fn main() -> ExitCode {
     if std::env::args().nth(1).is_some_and(|word| word == "scenario") {
         return run_scenario();
     }
-    let Arguments { task, endpoints, options } = Arguments::parse();
+    let Arguments { task, endpoints, certificates, options } = Arguments::parse();
+    if let Err(error) = certificates.as_deref().map_or(Ok(()), etcd::use_certificates) {
+        eprintln!("etcd_load: {error}");
+        return ExitCode::FAILURE;
+    }
     task.run(
         WORKLOADS,
         async |at_most| etcd::wait_until_ready(&endpoints, at_most).await,

@@ -131,22 +131,6 @@ pub struct TxnResponse {
     pub responses: Vec<ResponseOp>,
 }
 
-/// `etcdserverpb.AuthenticateRequest`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct AuthenticateRequest {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(string, tag = "2")]
-    pub password: String,
-}
-
-/// `etcdserverpb.AuthenticateResponse`.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct AuthenticateResponse {
-    #[prost(string, tag = "2")]
-    pub token: String,
-}
-
 /// `etcdserverpb.StatusRequest`.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct StatusRequest {}

@@ -2,6 +2,7 @@
 //! named figures.
 
 use std::cell::Cell;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Streaming;
 
-use crate::etcd::{Etcd, find_leader};
+use crate::etcd::{Etcd, find_leader, use_certificates};
 use crate::leases::Holder;
 use crate::messages::{
     CompactionRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -34,9 +35,9 @@ pub struct Arguments {
     /// Client addresses of the nodes, each HOST:PORT
     #[arg(long, required = true, value_delimiter = ',', value_name = "A,B,C")]
     endpoints: Vec<String>,
-    /// Log in first
-    #[arg(long, value_name = "NAME:PASSWORD")]
-    user: Option<String>,
+    /// Use mutual TLS, with ca.crt, client.crt and client.key from this directory
+    #[arg(long, value_name = "DIRECTORY")]
+    certificates: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -50,7 +51,8 @@ enum Scenario {
 
 impl Arguments {
     pub async fn run(self) -> Outcome {
-        let leader = find_leader_as(&self.endpoints, self.user.as_deref()).await?;
+        self.certificates.as_deref().map_or(Ok(()), use_certificates)?;
+        let leader = find_leader(&self.endpoints).await?;
         let follower = self.endpoints.iter().find(|it| **it != leader).unwrap_or(&leader).clone();
         let all = Etcd::connect(&self.endpoints, 3 * self.endpoints.len()).await?;
         let (leader, follower) =
@@ -66,13 +68,6 @@ impl Arguments {
         };
         timeout(SCENARIO_TIMEOUT, figures).await.map_err(|_| "the scenario timed out")?
     }
-}
-
-async fn find_leader_as(endpoints: &[String], user: Option<&str>) -> Outcome<String> {
-    if let Some(user) = user {
-        Etcd::connect(endpoints, 1).await?.log_in(user).await?;
-    }
-    find_leader(endpoints).await
 }
 
 async fn fan_out(writer: &Etcd, readers: &Etcd) -> Outcome {

@@ -1,0 +1,73 @@
+"""etcd and `chainfire etcd` with the same flags: kubeadm's tuning, and mutual TLS for clients and peers."""
+
+import argparse
+import contextlib
+import subprocess
+
+from benches.compare.servers import Cluster, Node, ask_until_ready
+from tests.harness import etcd
+from tests.harness.certificates import certificate
+from tests.harness.delay import DelayingProxy
+from tests.harness.ports import Port
+
+LOOPBACK = "127.0.0.1"
+
+
+def tuning_flags(binary: str) -> etcd.Flags:
+    usage = subprocess.run([binary, "--help"], capture_output=True, text=True, check=False)
+    flags: etcd.Flags = {"snapshot_count": 10_000, "quota_backend_bytes": 8 << 30}
+    # etcd 3.7 has no experimental flags.
+    if "--feature-gates" in usage.stdout + usage.stderr:
+        return flags | {"feature_gates": "InitialCorruptCheck=true", "watch_progress_notify_interval": "5s"}
+    return flags | {"experimental_initial_corrupt_check": "true", "experimental_watch_progress_notify_interval": "5s"}
+
+
+class KubeadmCluster(Cluster):
+    """With `--round-trip`, each member advertises a proxy that delays the connections of its peers."""
+
+    def __init__(self, system: str, parent: str, arguments: argparse.Namespace, tools: dict[str, str]) -> None:
+        self.system = system
+        super().__init__(parent, arguments.nodes)
+        self.program = [tools["chainfire"], "etcd"] if system == "chainfire" else [tools["etcd"]]
+        self.load, self.tuning = tools["etcd_load"], tuning_flags(tools["etcd"])
+        self.proxy_ports: list[Port] = []
+        self.peer_urls = {node.name: f"https://{self.advertised(node, arguments.round_trip)}" for node in self.nodes}
+        with contextlib.chdir(self.directory):
+            certificate("ca")
+            for name in ("server", "peer", "client"):
+                certificate(name, f"IP:{LOOPBACK}", ca="ca")
+
+    def advertised(self, node: Node, round_trip_ms: int | None) -> str:
+        if not round_trip_ms:
+            return node.peer
+        self.proxy_ports.append(port := Port())
+        proxy = DelayingProxy((LOOPBACK, port.number), (LOOPBACK, int(node.peer.rpartition(":")[2])))
+        proxy.round_trip_s = round_trip_ms / 1_000
+        return port.address
+
+    def tls_flags(self, prefix: str, name: str) -> etcd.Flags:
+        files = {"cert": f"{name}.crt", "key": f"{name}.key", "trusted_ca": "ca.crt"}
+        flags: etcd.Flags = {f"{prefix}{flag}_file": f"{self.directory}/{file}" for flag, file in files.items()}
+        return flags | {f"{prefix}client_cert_auth": "true"}
+
+    def command(self, node: Node) -> list[str]:
+        flags = {
+            "name": node.name,
+            "data_dir": node.data,
+            "initial_cluster": etcd.initial_cluster(self.peer_urls),
+            **etcd.client_flags(f"https://{node.client}"),
+            **etcd.peer_flags(self.peer_urls[node.name], f"https://{node.peer}"),
+            **self.tls_flags("", "server"),
+            **self.tls_flags("peer_", "peer"),
+            **self.tuning,
+        }
+        return [*self.program, *etcd.arguments(flags)]
+
+    def wait_until_ready(self, until: float) -> None:
+        ask_until_ready(self, self.load_command("ready", []), until)
+
+    def load_command(self, workload: str, options: list[str]) -> list[str]:
+        return [self.load, workload, "--endpoints", self.endpoints, "--certificates", self.directory, *options]
+
+
+SYSTEMS = ("chainfire", "etcd")
