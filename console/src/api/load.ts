@@ -62,7 +62,7 @@ function loadOf(wire: WireLoad): Load {
     members: wire.members,
     total: wire.total,
     clients: wire.clients,
-    prefixes: wire.prefixes.map(({ prefix, load }) => ({ prefix: bytesFromBase64(prefix), load })),
+    prefixes: wire.prefixes.map((row) => ({ prefix: bytesFromBase64(row.prefix), load: row.load })),
     slowRequests: wire.slow_requests.map((request) => ({
       member: request.member,
       at: new Date(request.time_ms),
