@@ -86,7 +86,7 @@ async fn no_change_relies_on_a_member_with_a_full_disk_until_it_has_space_again(
     })
     .await;
     let report = doctor(&cluster);
-    assert!(report.contains("n3 needs") && report.contains("to follow the leader"), "{report}");
+    assert!(report.contains("n3 has") && report.contains("to follow the leader"), "{report}");
     let members = client.cluster();
     let changes = [
         members.remove("n2"),
