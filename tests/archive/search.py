@@ -206,6 +206,12 @@ class Search:
         shutil.rmtree(member.data)
         self.cluster.join(member).wait_logged()
         make_leader(self.cluster, member)
+        # The new leader lacks the last entries before its snapshot. A follower archives them a few seconds later.
+        moment, url = self.moments[-1], self._settle()
+        moment.may_be_lost |= time.monotonic() - moment.at_s > self.keep_s
+        parent = self.cluster.url
+        wait_for("a follower to fill the gap", lambda: self._restore([moment], url) or True, interval_s=1)
+        self.cluster.url = parent
 
     def leases_and_compaction(self):
         client = client_of(self.cluster.leader())
