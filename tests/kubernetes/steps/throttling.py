@@ -61,7 +61,7 @@ def throttle(scenario: Scenario) -> str:
     lister, rewriter = "kube-etcd-healthcheck-client", "kube-apiserver-etcd-client"
     maps = api.create_namespace("throttle") + "/configmaps"
     api.create(maps, "large")
-    holder = api.get(LEASE)["spec"]["holderIdentity"]
+    holder = wait_for("the scheduler to lead", lambda: api.get(LEASE)["spec"]["holderIdentity"])
 
     def repeat(action: Callable[[], object]) -> None:
         while not done.is_set():
