@@ -8,7 +8,7 @@ use super::escape::escaped;
 use super::failure::CommandError;
 use crate::client::Client;
 use crate::json::{LoadJson, Rates};
-use crate::types::load::{ClientName, LoadRequest};
+use crate::types::load::{ClientName, LoadRequest, Phases};
 
 /// Returns the position of an endpoint that knows the calls about load.
 pub(super) async fn endpoint(client: &Client) -> Result<usize, CommandError> {
@@ -57,7 +57,7 @@ pub(super) fn throttles(load: &LoadJson) -> Vec<String> {
         }
         let left = Duration::from_secs(it.remaining_ms.div_ceil(1_000));
         let (client, members) = (escaped(it.client.as_bytes()), it.members.join(", "));
-        format!("{client} is {what} for {left:?}, on {members}")
+        format!("{client} is {what} for {left:?}, on each of {members}")
     });
     lines.collect()
 }
@@ -68,9 +68,27 @@ pub(super) fn slow_requests(load: &LoadJson) -> Vec<String> {
         let seconds = crate::clock::wall_ms().saturating_sub(it.time_ms) / 1_000;
         let (key, size, client) = (escaped(&it.key.0), BinaryBytes(it.bytes), client(&it.client));
         let (name, took, member) = (&it.operation, it.took_ms, &it.member);
-        format!("slow on {member} {seconds}s ago: {name} {key}, {size}, {took} ms, by {client}")
+        let phase = longest(it.phases).map_or(String::new(), |it| format!(" ({it})"));
+        format!(
+            "slow on {member} {seconds}s ago: {name} {key}, {size}, {took} ms{phase}, by {client}"
+        )
     });
     lines.collect()
+}
+
+/// Describes the longest phase of a request.
+fn longest(phases: Phases) -> Option<String> {
+    let named = [
+        (phases.queue_ms, "queued or throttled"),
+        (phases.disk_ms, "on disk"),
+        (phases.quorum_ms, "for the quorum"),
+        (phases.leader_ms, "for the leader"),
+        (phases.apply_ms, "in apply"),
+        (phases.read_ms, "reading"),
+        (phases.send_ms, "sending"),
+    ];
+    let (ms, name) = named.into_iter().max()?;
+    Some(format!("{} {name}", ms?))
 }
 
 fn client(client: &ClientName) -> String {

@@ -96,6 +96,10 @@ pub(super) async fn run(
             let client = escaped(throttle.client.as_bytes());
             terminal.warn(&format!("{client} is none of the clients that 'top' shows now"));
         }
+        LoadRequest::Throttle(throttle) if !report.lists_prefix(&throttle.prefix) => {
+            let prefix = escaped(&throttle.prefix);
+            terminal.warn(&format!("{prefix} is none of the prefixes that 'top' shows now"));
+        }
         _ if report.throttles.is_empty() => terminal.note("no client is throttled"),
         _ => {}
     }

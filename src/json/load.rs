@@ -144,6 +144,13 @@ impl LoadJson {
         let address = client.parse::<std::net::IpAddr>().ok().map(|address| address.to_canonical());
         self.clients.iter().any(|it| it.client.user == client || Some(it.client.address) == address)
     }
+
+    /// Returns whether a prefix overlaps one of the listed ones. The empty prefix overlaps all.
+    #[cfg(feature = "cli")]
+    pub(crate) fn lists_prefix(&self, prefix: &[u8]) -> bool {
+        let mut listed = self.prefixes.iter().map(|it| &it.prefix.0).filter(|it| !it.is_empty());
+        prefix.is_empty() || listed.any(|it| it.starts_with(prefix) || prefix.starts_with(it))
+    }
 }
 
 impl Rates {

@@ -38,6 +38,11 @@ async fn a_write_through_a_follower_counts_once() {
     assert_eq!(report["prefixes"][0]["load"]["requests"], 3, "{report}");
     assert_eq!(report["clients"][0]["client"]["address"], "127.0.0.1", "{report}");
     assert!(succeed(&cluster, "top").contains("  /registry/pods/\n"));
+    for (prefix, is_mistyped) in [("/registry/pods/x/", false), ("registry/pods/", true)] {
+        let said = run(&cluster, &format!("throttle 127.0.0.1 --for 1m --prefix {prefix}")).stderr;
+        let said = String::from_utf8_lossy(&said);
+        assert_eq!(said.contains("none of the prefixes"), is_mistyped, "{said}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,6 +119,7 @@ async fn a_slow_write_has_one_line_with_its_phases_and_without_its_value() {
     let log = cluster.nodes[0].log();
     assert!(!log.contains("secretsecret") && !log.contains("commit and apply bytes=9000"), "{log}");
     assert_eq!(json(&cluster, "top")["slow_requests"][0]["operation"], "put");
+    assert!(succeed(&cluster, "top").contains(" ms ("), "it names the longest phase");
 }
 
 #[tokio::test(flavor = "multi_thread")]

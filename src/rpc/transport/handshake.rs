@@ -227,7 +227,10 @@ pub enum HandshakeError {
     #[error("the other end did not complete the handshake in time")]
     Timeout,
     /// The other end uses another protocol.
-    #[error("the other end does not speak chainfire's protocol; check the address and the port")]
+    #[error(
+        "the other end does not speak chainfire's protocol; check the address and the port, which \
+         under 'chainfire etcd' is the peer port"
+    )]
     NotChainfire,
     /// The other end uses TLS, and this end does not.
     #[error(
