@@ -10,7 +10,7 @@ import grpc
 from tests.harness.checks import expect, expect_equal, refused
 from tests.harness.process import run
 from tests.harness.waiting import TIMEOUT_S, wait_for
-from tests.takeover.members import WayBack, client_of, digests
+from tests.takeover.members import WayBack, client_of, commands_for, digests
 
 REMOVED, FORWARDING = "permanently removed", "forwarding clients until"
 
@@ -113,6 +113,7 @@ def back_from_halfway(cluster):
     refused(way_back.restore, a, saying="is not the file that was saved")
     cluster.replace(a).wait_logged()
     aside.rename("for etcd.db")
+    refused(lambda: run("sh", input=commands_for("a", way_back.printed)), saying="still runs")
     for member in (a, b):
         cluster.replace(c, stop=signal.SIGKILL, program=cluster.program)
         way_back.restore(member)

@@ -61,9 +61,9 @@ pub(super) fn plan(mut hosts: Vec<Host>, unserved: &[String]) -> Rollout {
         rollout.steps.push(format!("replace {name}{when}; {then}"));
     }
     let down = hosts.iter().filter(|it| is_down(it));
-    rollout
-        .warnings
-        .extend(down.map(|it| format!("{} is down; start it first if you can", it.name)));
+    rollout.warnings.extend(down.map(|it| {
+        format!("{} is down, so its data is not compared; start it first if you can", it.name)
+    }));
     if let Some(first) = unhealthy_from.filter(|first| first + 1 < hosts.len()) {
         rollout.hints.push(format!(
             "skip 'etcdctl endpoint health --cluster' after {}, until all are replaced",

@@ -13,7 +13,7 @@ use crate::cli::shell::quoted_bytes;
 use crate::storage::SnapshotFile;
 use crate::storage::contents::read_node_registry;
 use crate::storage::directory::REMOVED;
-use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, JOINING};
+use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, JOINING, LOCK};
 use crate::types::conditions::Directories;
 
 /// How many file names one line of the commands lists.
@@ -93,6 +93,11 @@ impl WayBack {
 {warning}go_back() (
     token={token} data=${{3:?give the data directory}} wal=${{4-}}
     if [ -e "$data/$token/done" ]; then echo "already restored" >&2; exit 1; fi
+    for it in "$data/{LOCK}" "$data/{ETCD_MEMBER}/snap/db"; do
+        if [ -e "$it" ] && command -v flock >/dev/null && ! flock -n "$it" true; then
+            echo "a member still runs on $data; stop it first" >&2; exit 1
+        fi
+    done
     digest=$({{ sha256sum 2>/dev/null || shasum -a 256; }} <{file}) || exit
     if [ "${{digest%% *}}" != {digest} ]; then
         echo {file} "is not the file that was saved with these commands; copy it again" >&2; exit 1

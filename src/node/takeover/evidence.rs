@@ -61,7 +61,7 @@ pub(super) enum Divergence {
     Minority { minority: String, majority: String, evidence: Evidence },
     #[error(
         "the data of {own} differs from that of {others}: {evidence}. If you have restored a backup, \
-         replace the member that was not restored. Otherwise put etcd back on every voter, and \
+         replace the member that was not restored. Otherwise run etcd on every voter, and \
          --check will name the member to replace"
     )]
     Undecided { own: String, others: String, evidence: Evidence },
