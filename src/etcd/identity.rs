@@ -141,6 +141,7 @@ impl Api {
             reason,
             access_key_id: name,
             remote,
+            is_unauthenticated: true,
         });
         if self.may_log_refusal() {
             tracing::warn!(
@@ -179,6 +180,7 @@ impl Api {
             reason,
             access_key_id,
             remote,
+            is_unauthenticated: true,
         });
         if self.may_log_refusal() {
             let or = if self.is_open() {

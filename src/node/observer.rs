@@ -60,9 +60,13 @@ impl StorageHooks for Observer {
 
 impl PeerObserver for Observer {
     fn answered(&self, peer: NodeId, lane: Lane, method: &'static str, round_trip: Duration) {
+        // Other calls can wait for the quorum or for long work, so a healthy peer would seem slow.
+        if !matches!(method, "append" | "last_vote" | "status") {
+            return;
+        }
         self.metrics.peer_answered(peer, round_trip);
         // These are the heartbeats and probes, which wait for no disk.
-        if lane == Lane::Control && matches!(method, "append" | "last_vote" | "status") {
+        if lane == Lane::Control {
             self.metrics.peer_pinged(peer, round_trip);
         }
     }

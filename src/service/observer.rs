@@ -45,6 +45,8 @@ pub struct CallerRefused<'a> {
     pub access_key_id: Option<&'a str>,
     /// The address from which it came.
     pub remote: SocketAddr,
+    /// Whether its credentials were missing or wrong, as opposed to its protocol or its address.
+    pub is_unauthenticated: bool,
 }
 
 /// An observer that ignores everything.
@@ -108,9 +110,13 @@ impl RequestObserver for RequestLog {
     }
 
     fn caller_refused(&self, refused: &CallerRefused<'_>) {
-        let &CallerRefused { listener, reason, access_key_id, remote } = refused;
+        let &CallerRefused { listener, reason, access_key_id, remote, .. } = refused;
         let key_id = access_key_id.unwrap_or_default();
-        self.audit.record(refusal(key_id, remote, "connect", listener.to_owned(), reason));
+        let record = refusal(key_id, remote, "connect", listener.to_owned(), reason);
+        match refused.is_unauthenticated {
+            true => self.audit.record(record),
+            false => self.audit.record_uncounted(record),
+        }
     }
 }
 

@@ -79,7 +79,7 @@ impl NodeMetrics {
         *self.inner.peers.members.lock() = Some(members);
     }
 
-    /// Records the latency of a successful call to a peer.
+    /// Records the latency of a successful append, heartbeat or probe.
     pub fn peer_answered(&self, peer: NodeId, round_trip: Duration) {
         if round_trip > ROUND_TRIP_SLOW {
             self.note(Symptom::SlowPeer(peer));

@@ -1,6 +1,7 @@
 """How the incidents are caused and undone, where one line is not enough."""
 
 import os
+import random
 import re
 import shutil
 import signal
@@ -54,6 +55,11 @@ def forget(names: str) -> Action:
 
 def load(mib: int) -> Action:
     return lambda site: site.load(mib)
+
+
+def load_incompressible(mib: int) -> Action:
+    values = random.Random(1)
+    return lambda site: [site.cli("put", f"data/{it}", input=values.randbytes(MIB // 4).hex()) for it in range(2 * mib)]
 
 
 def writes(site: Site) -> None:
@@ -151,6 +157,11 @@ def damage_without_peers(site: Site) -> None:
     damage_state(site["c"])
 
 
+def expect_probe_names_damage(site: Site) -> None:
+    status, body = http_get(site["c"].metrics_host, METRICS_PORT, "/readyz")
+    expect(status == 503 and "its state is corrupt" in body, f"/readyz does not name the cause: {status} {body}")
+
+
 def set_back(site: Site) -> None:
     """The disk of c forgets writes that c has acknowledged."""
     member = site["c"]
@@ -186,8 +197,10 @@ def shrink_map(site: Site) -> None:
 
 
 def flood(site: Site) -> None:
-    flags = ["--clients=32", "--seconds=1", "--key-space=10", "--rate=100"]
-    site.repeat(lambda: site.attempt("bench", "put", *flags), 1)
+    """Several programs, because the requests of one share calls."""
+    flags = ["--clients=8", "--seconds=2", "--key-space=10"]
+    for _ in range(4):
+        site.repeat(lambda: site.attempt("bench", "put", *flags), 0.1)
 
 
 def plain_text_client(site: Site) -> None:

@@ -117,8 +117,9 @@ INCIDENTS = [
              cure=[], remembered=DAMAGE),
     Incident("damage_without_peers", "three", f.both(f.load(1), f.damage_without_peers),
              fires="Untrusted:c", may_fire="DamageFound:c Heals:c NoLeader:c FollowerUnheard:c MemberDown:c",
-             doctor="data: c is untrusted",
-             cure=[by_hand("from another member", f.reconnect)], remembered=DAMAGE),
+             # A member closes its client port for a repair.
+             doctor=r"member: c \(.*\) is unreachable", remembered=DAMAGE,
+             cure=[by_hand("`/readyz`", f.expect_probe_names_damage), by_hand("from another member", f.reconnect)]),
     Incident("disk_forgets_writes", "three", f.set_back,
              fires="FollowerLostEntries:c", may_fire="MemberDown:c", doctor="a found that node 3 lost log entries",
              cure=[by_hand("NODE", lambda site: site.placeholders.update(NODE="c")), command("member demote")],
@@ -133,7 +134,7 @@ INCIDENTS = [
              cure=[], remembered="actor certificates restarted"),
 
     # Backups and the archive
-    Incident("backups_on_the_data_disk", "one", f.load(24), prepare=f.backups("a.disk/backups"),
+    Incident("backups_on_the_data_disk", "one", f.load_incompressible(24), prepare=f.backups("a.disk/backups"),
              fires="BackupsFail:a", may_fire="BackupOld:a", doctor="backup: a .* would take the store's space",
              cure=[by_hand("on the data disk", f.expect_writes_work),
                    setting("backup.directory", "elsewhere", on="a")]),

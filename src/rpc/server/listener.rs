@@ -234,7 +234,9 @@ impl<A: Acceptor> RpcProtocol<A> {
             AcceptError::Handshake(HandshakeError::Timeout | HandshakeError::Socket(_)) => return,
             AcceptError::Handshake(_) => None,
         };
-        self.observer.caller_refused(&CallerRefused { listener, reason, access_key_id, remote });
+        let is_unauthenticated = is_unauthenticated(error);
+        let refused = CallerRefused { listener, reason, access_key_id, remote, is_unauthenticated };
+        self.observer.caller_refused(&refused);
     }
 
     /// Records why an accepted connection ended early.
@@ -242,7 +244,8 @@ impl<A: Acceptor> RpcProtocol<A> {
         let listener = self.acceptor.name();
         if is_forged(error) {
             let (reason, access_key_id) = ("frame_does_not_verify", key);
-            let refused = CallerRefused { listener, reason, access_key_id, remote };
+            let refused =
+                CallerRefused { listener, reason, access_key_id, remote, is_unauthenticated: true };
             self.observer.caller_refused(&refused);
         }
         let error = std::error::Error::source(error).map_or(String::new(), |e| e.to_string());
@@ -288,6 +291,21 @@ fn reason_of(error: &AcceptError) -> &'static str {
             _ => "malformed",
         },
     }
+}
+
+/// Returns whether a connection was refused because its credentials were missing or wrong.
+fn is_unauthenticated(error: &AcceptError) -> bool {
+    matches!(
+        error,
+        AcceptError::Unproven { .. }
+            | AcceptError::Refused(
+                Refusal::SignatureRequired
+                    | Refusal::SignatureDoesNotMatch
+                    | Refusal::RequestTimeTooSkewed { .. }
+                    | Refusal::WrongClusterName { .. }
+                    | Refusal::OtherCertificate { .. }
+            )
+    )
 }
 
 /// Returns whether a connection ended because a frame had no valid signature.

@@ -138,6 +138,11 @@ impl AuditLog {
         }
     }
 
+    /// Adds a line for a refusal that is no failure of authentication or authorization.
+    pub(super) fn record_uncounted(&self, record: AuditRecord) {
+        self.inner.refusals.add(record);
+    }
+
     /// Reads lines from the end of the files. Records from the last second may still be missing.
     /// Blocks on disk I/O.
     ///

@@ -7,7 +7,7 @@ use super::metric::{Metric, NETWORK_SECONDS, counter, declare, gauge, histogram}
 declare! {
     PEER_ROUND_TRIP_SECONDS[peer] =
         histogram("chainfire_peer_round_trip_seconds", Unit::Seconds, NETWORK_SECONDS)
-        "Latency of calls to a peer.";
+        "Latency of appends, heartbeats and probes to a peer.";
     PEER_PING_SECONDS[peer] = histogram("chainfire_peer_ping_seconds", Unit::Seconds, NETWORK_SECONDS)
         "Round-trip time to a peer, excluding disk I/O. It is measured between the leader and each follower.";
     PEER_RECEIVED_BYTES[peer] = counter("chainfire_peer_received_bytes_total")
