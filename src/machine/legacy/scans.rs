@@ -4,6 +4,10 @@
 //! The leader evaluates a long transaction on a read view ([`scan_txn`]) and writes the results into
 //! the command. Apply then looks only at the keys that have changed since that revision.
 //!
+//! That format stages only a delete outside a transaction that does not ask for the previous values.
+//! Such a delete can consume a revision without deleting anything, if it first passes very many
+//! deleted keys.
+//!
 //! # Invariants
 //! - A transaction has the same response and changes with the results as without them.
 //! - Whether the results are used depends only on the replicated state. They are not used while a
