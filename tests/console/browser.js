@@ -94,6 +94,8 @@ export async function isAccessible(page) {
   // Evaluated by the debugger, which the page's policy does not bind.
   await page.evaluate(AXE);
   const found = await page.evaluate(async () => {
+    // During a transition, a button has the text of one color scheme and the background of the other.
+    for (const animation of document.getAnimations()) animation.finish();
     const { violations } = await globalThis.axe.run(document);
     return violations.map(
       ({ id, nodes }) =>
