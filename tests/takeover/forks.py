@@ -5,6 +5,7 @@ import shutil
 from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import expect_throughout
 from tests.takeover.faults import undo_fence
+from tests.takeover.handover import CONVERTED, SOURCE
 from tests.takeover.last_host import REMOVED, change_over, expect_etcd_exits
 from tests.takeover.members import digests
 
@@ -35,12 +36,15 @@ def elected_returns(cluster):
     cluster.start()
     b.server.stop()
     cluster.check(lost, c)
-    cluster.kill()
     lost.environment = ["CHAINFIRE_CRASH_POINT=takeover.created"]
     cluster.replace(lost).environment = []
+    # c confirms its data, so it does not wait for b to replay its log, which could make b the source.
+    lost.wait_logged(CONVERTED)
     lost.wait_logged("waiting for a majority")
+    c.server.stop()
     cluster.replace(b)
     lost.wait_logged("crash point")
+    expect(SOURCE in lost.server.log.read_text(), "the lost member was not the source")
     undo_fence(cluster, b)
     cluster.replace(c, program=cluster.program)
     cluster.check(b, c)
