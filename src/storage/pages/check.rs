@@ -39,8 +39,9 @@ pub(crate) struct PageCursor {
     key: Option<Vec<u8>>,
 }
 
-/// Fails if the file ends before a page that is in use, or if LMDB would search a tree in the wrong
-/// way. Call this before LMDB maps it. A missing or empty file passes.
+/// Fails if the file ends before a page that is in use, if LMDB would search a tree in the wrong
+/// way, or if the tables count more pages than exist. Call this before LMDB maps it. A missing or
+/// empty file passes.
 pub(crate) fn check_before_open(path: &Path) -> Result<(), StorageError> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -48,12 +49,20 @@ pub(crate) fn check_before_open(path: &Path) -> Result<(), StorageError> {
     };
     let check = |file: PageFile| match file.tables(&mut PageSet::new(file.pages())) {
         Err(error @ PageError::Flags) => Err(error),
+        // The store would seem full, and a leader would compact the history of all members.
+        Ok(tables) if counted_pages(&tables) > file.meta.last_page => Err(PageError::TooManyPages),
         _ => file.check_length(),
     };
     match PageFile::new(file).and_then(|file| file.map_or(Ok(()), check)) {
         Ok(()) => Ok(()),
         Err(error) => Err(error.of(path)),
     }
+}
+
+fn counted_pages(tables: &[(String, Tree)]) -> u64 {
+    let counts =
+        tables.iter().flat_map(|(_, it)| [it.branch_pages, it.leaf_pages, it.overflow_pages]);
+    counts.fold(0, u64::saturating_add)
 }
 
 /// Verifies all pages of the environment in `directory`, but not the contents of its records.

@@ -3,7 +3,8 @@
 //! LMDB trusts its pages. A corrupt page can make it miss records, or read beyond the end of the
 //! file and crash the process. So the file is checked independently at three points:
 //!
-//! - Its length and the flags of its trees are checked before LMDB maps it ([`check_before_open`]).
+//! - Its length, and the flags and page counts of its trees, are checked before LMDB maps it
+//!   ([`check_before_open`]).
 //! - All of it is checked after a crash by a fault signal ([`PageFile::verify`]).
 //! - The scrub checks it in parts while LMDB is running ([`PageFile::check_part`]).
 //!
@@ -99,6 +100,9 @@ pub(crate) enum PageError {
     /// A tree has flags that it was not created with.
     #[error("the flags of one of its trees are damaged")]
     Flags,
+    /// The page counts of the tables exceed the file.
+    #[error("the page count of one of its trees is damaged")]
+    TooManyPages,
     /// A record is corrupt.
     #[error("table {name}: {reason}")]
     Record {

@@ -309,6 +309,26 @@ async fn an_incremental_page_check_detects_corrupt_branch_pointers() {
 }
 
 #[tokio::test]
+async fn a_state_whose_table_counts_more_pages_than_exist_does_not_open() {
+    let directory = tempfile::tempdir().expect("a directory");
+    make(directory.path()).await;
+    let data = directory.path().join("state/1/data.mdb");
+    let (contents, name) = (fs::read(&data).expect("a readable file"), b"history");
+    // The table's tree follows its name, also in the stale copies of that page.
+    let names = contents.windows(name.len()).enumerate().filter(|(_, it)| it == name);
+    let trees: Vec<_> = names.map(|(at, _)| (at + name.len()) as u64).collect();
+    // The counts of branch, leaf and overflow pages.
+    for (field, bit) in [(8, 20), (16, 44), (24, 63)] {
+        let flip_all = || trees.iter().for_each(|tree| flip(&data, (tree + field) * 8 + bit));
+        flip_all();
+        let error = open(directory.path()).err().expect("it is refused").to_string();
+        assert!(error.contains("page count"), "{error}");
+        flip_all();
+    }
+    open(directory.path()).expect("all is as before").shutdown();
+}
+
+#[tokio::test]
 async fn an_export_does_not_request_a_window_twice() {
     let directory = tempfile::tempdir().unwrap();
     make(directory.path()).await;
