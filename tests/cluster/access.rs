@@ -67,16 +67,6 @@ fn is_denied<T: std::fmt::Debug>(response: &Result<T, Error>) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_denial_is_returned_while_writes_in_the_same_batch_hang() {
-    // The node responds 100 ms before the client gives up, which a busy machine can miss.
-    for _ in 0..3 {
-        if are_denials_returned_without_a_quorum().await {
-            return;
-        }
-    }
-    panic!("the denials were never returned in time");
-}
-
-async fn are_denials_returned_without_a_quorum() -> bool {
     let cluster = Cluster::start(3);
     let credentials = add_user(&root(&cluster), "ann").await;
     cluster.wait_converged().await;
@@ -95,13 +85,11 @@ async fn are_denials_returned_without_a_quorum() -> bool {
         let prefix = if number % 2 == 0 { "ann" } else { "secret" };
         (number, ann.put(format!("{prefix}/{number}"), "value").await)
     });
-    let outcomes = join_all(puts).await;
-    for (number, outcome) in &outcomes {
+    for (number, outcome) in join_all(puts).await {
         assert!(outcome.is_err(), "{number}: acknowledged without a quorum");
-        assert!(number % 2 == 1 || !is_denied(outcome), "{number}: {outcome:?}");
+        assert_eq!(is_denied(&outcome), number % 2 == 1, "{number}: {outcome:?}");
     }
     followers().for_each(|(_, follower)| follower.resume());
-    outcomes.iter().all(|(number, outcome)| number % 2 == 0 || is_denied(outcome))
 }
 
 #[tokio::test(flavor = "multi_thread")]

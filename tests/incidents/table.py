@@ -117,8 +117,7 @@ INCIDENTS = [
              cure=[], remembered=DAMAGE),
     Incident("damage_without_peers", "three", f.both(f.load(1), f.damage_without_peers),
              fires="Untrusted:c", may_fire="DamageFound:c Heals:c NoLeader:c FollowerUnheard:c MemberDown:c",
-             # A member closes its client port for a repair.
-             doctor=r"member: c \(.*\) is unreachable", remembered=DAMAGE,
+             doctor="data: c is untrusted", remembered=DAMAGE,
              cure=[by_hand("`/readyz`", f.expect_probe_names_damage), by_hand("from another member", f.reconnect)]),
     Incident("disk_forgets_writes", "three", f.set_back,
              fires="FollowerLostEntries:c", may_fire="MemberDown:c", doctor="a found that node 3 lost log entries",
