@@ -184,10 +184,13 @@ async fn a_deactivated_access_key_is_rejected_on_every_node() {
     let root = root(&cluster);
     let credentials = add_user(&root, "ann").await;
     cluster.wait_converged().await;
+    // A client that is dropped at its first denial can close the connection before the node does.
+    let mut connected = Vec::new();
     for node in &cluster.nodes {
         let at = Client::builder().endpoints([node.client.to_string()]).credentials(&credentials);
         let ann = at.follow_leader(false).timeout(WAIT_MAX).build().expect("an address");
         eventually("every node knows the key", async || ann.get("ann/1").await.ok()).await;
+        connected.push(ann.clone());
         tokio::spawn(async move { while ann.get("ann/1").await.is_ok() {} });
     }
     let id = credentials.access_key_id;
