@@ -200,8 +200,11 @@ fn text(each: &EndpointStatuses, rejections: &Rejections) -> String {
     let mut notes = Vec::new();
     for (endpoint, status) in each {
         let Ok(status) = status else {
-            let role =
-                if rejections.at(endpoint).is_some() { "access denied" } else { "unreachable" };
+            let role = match rejections.at(endpoint) {
+                Some(_) => "access denied",
+                None if rejections.is_repairing(endpoint) => "repairing",
+                None => "unreachable",
+            };
             nodes.add_row([endpoint, "", "", role]);
             continue;
         };

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::connection::Connection;
 use super::retry::backoff;
 use crate::entropy;
-use crate::rpc::transport::rejection::{Rejection, Rejections};
+use crate::rpc::transport::rejection::Rejections;
 use crate::rpc::transport::{ConnectError, ConnectOptions, HandshakeError, Refusal};
 use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterId, NodeId};
@@ -288,7 +288,7 @@ impl Pool {
         let in_flight = Arc::clone(&self.in_flight);
         let connection = Connection::open(&endpoint.address, &options, in_flight)
             .await
-            .inspect_err(|error| self.rejections.failed(&endpoint.address, Rejection::of(error)))?;
+            .inspect_err(|error| self.rejections.failed(&endpoint.address, error))?;
         self.rejections.accepted(&endpoint.address);
         // Two concurrent first connections may have reached different clusters.
         let found = connection.cluster_id();

@@ -107,6 +107,20 @@ impl Listeners {
     }
 }
 
+/// Binds the ports at which native clients reach the node. Under `chainfire etcd` these are the
+/// peer ports.
+pub(super) async fn bind_native(
+    config: &NodeConfig,
+    tls: &Certificates,
+) -> Result<Vec<Listener>, ListenError> {
+    let (address, tls) = match &config.etcd_mode {
+        None => (config.listen_client, tls.client.clone()),
+        Some(mode) if mode.peers.is_empty() => (config.listen_peer, tls.peer.clone()),
+        Some(mode) => return bind_all(mode.peers.clone(), tls.peer.clone()).await,
+    };
+    Ok(vec![Listener::bind(&address.to_string()).await?.with_tls(tls)])
+}
+
 /// Binds each address, with `tls` if its scheme requires it. One address may have both schemes.
 pub(super) async fn bind_all(
     urls: Vec<ListenUrl>,

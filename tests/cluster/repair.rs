@@ -151,6 +151,9 @@ async fn two_corrupt_members_repair_from_the_third_without_a_leader() {
         let metrics = http(&cluster.nodes[damaged], "/metrics").await;
         assert!(metrics.contains("chainfire_untrusted{reason=\"state_damaged\"} 1"), "{metrics}");
         assert!(cluster.nodes[damaged].is_running());
+        cluster.nodes[damaged].wait_logged("cannot get a healthy state").await;
+        let refused = cluster.client_of(damaged).connect().await.expect_err("it serves no client");
+        assert!(refused.to_string().contains("is repairing it from its peers"), "{refused}");
     }
     cluster.nodes[1].start();
     for node in &cluster.nodes {

@@ -157,6 +157,16 @@ def damage_without_peers(site: Site) -> None:
     damage_state(site["c"])
 
 
+def unreadable_without_peers(site: Site) -> None:
+    """Overwrite both meta pages of LMDB, so that the state does not open."""
+    site["c"].stop()
+    cut_off(site)
+    (path,) = site["c"].data.rglob("state/*/data.mdb")
+    with path.open("r+b") as database:
+        database.write(b"\xa5" * 8192)
+    site["c"].start()
+
+
 def expect_probe_names_damage(site: Site) -> None:
     status, body = http_get(site["c"].metrics_host, METRICS_PORT, "/readyz")
     expect(status == 503 and "its state is corrupt" in body, f"/readyz does not name the cause: {status} {body}")

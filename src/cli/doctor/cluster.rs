@@ -225,6 +225,7 @@ mod tests {
             members,
             each,
             rejecting: BTreeSet::new(),
+            repairing: BTreeSet::new(),
             unreached: BTreeSet::new(),
             lagging: BTreeSet::new(),
             unserved: Default::default(),

@@ -11,6 +11,8 @@ use crate::types::{Distrust, JoinPhase, Member, MemberRole, NodeStatus};
 
 const CHECK_CREDENTIALS: &str =
     "check --credentials, the --tls-* options and the node's certificate";
+const AWAIT_REPAIR: &str = "it must reach a healthy member to copy the state; its log and /readyz \
+                            have the cause. See /usr/share/doc/chainfire/operations/repair.md";
 
 pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
     let mut findings = vec![quorum(survey)];
@@ -92,6 +94,10 @@ fn quorum(survey: &Survey) -> Finding {
 /// Returns the most severe finding about a member, or `None` for a healthy voter.
 fn state(survey: &Survey, member: &Member) -> Option<Finding> {
     let Member { id, name, peer_addr, .. } = member;
+    if survey.repairing.contains(&member.client_addr) {
+        let found = format!("{name} is untrusted, and is repairing its state");
+        return Some(Finding::failed("data", found, AWAIT_REPAIR));
+    }
     if member.role == MemberRole::Joining {
         return Some(joining(survey, member));
     }
@@ -138,7 +144,7 @@ fn at_client_address<'a>(
 fn unresponsive(survey: &Survey, member: &Member) -> Finding {
     let Member { name, client_addr, peer_addr, .. } = member;
     let start = "start the node, or remove it with 'chainfire member remove' if the others have a \
-                 quorum. If its process runs, it may be repairing its data: see its log or /readyz";
+                 quorum";
     // A member that never reached the others has not published a client address, so it may be at
     // any endpoint.
     let is_foreign = |(address, it): &(&String, &NodeStatus)| {
@@ -204,6 +210,10 @@ fn non_member(survey: &Survey, (address, status): &EndpointStatus) -> Option<Fin
         Ok(status) if survey.member_of(status).is_some() => return None,
         Ok(status) => status,
         Err(_) if survey.members.iter().any(|it| it.client_addr == *address) => return None,
+        Err(_) if survey.repairing.contains(address) => {
+            let found = format!("the node at {address} is untrusted, and is repairing its state");
+            return Some(Finding::failed("data", found, AWAIT_REPAIR));
+        }
         Err(error) => {
             let advice = match survey.rejecting.contains(address) {
                 true => "it may belong to another cluster; check --endpoints and the credentials",

@@ -40,6 +40,8 @@ pub(super) struct Survey {
     pub(super) each: Vec<EndpointStatus>,
     /// The addresses among them that rejected the credentials or the TLS settings.
     pub(super) rejecting: BTreeSet<String>,
+    /// The addresses among them at which a node is repairing its state.
+    pub(super) repairing: BTreeSet<String>,
     /// The members that the leader does not reach.
     pub(super) unreached: BTreeSet<NodeId>,
     /// The members through which a call to the leader failed, and why.
@@ -146,13 +148,15 @@ async fn find_members(global: &GlobalOptions) -> Result<Survey, CommandError> {
         each.extend(statuses(global, &addresses).await?);
         took = started.elapsed();
     }
-    let addresses = each.iter().map(|(address, _)| address);
-    let rejecting = addresses.filter(|it| global.rejections.at(it).is_some()).cloned().collect();
+    let addresses = || each.iter().map(|(address, _)| address);
+    let rejecting = addresses().filter(|it| global.rejections.at(it).is_some()).cloned().collect();
+    let repairing = addresses().filter(|it| global.rejections.is_repairing(it)).cloned().collect();
     Ok(Survey {
         cluster_id,
         members,
         each,
         rejecting,
+        repairing,
         unreached: BTreeSet::new(),
         unserved: BTreeMap::new(),
         lagging: BTreeSet::new(),

@@ -5,8 +5,8 @@
 //! node restarts with both ([ADR 0012](../../../docs/adr/0012-reseeding.md)).
 //!
 //! # Invariants
-//! - During the repair the node serves no data, does not vote and exports nothing. Only metrics and
-//!   probes respond, and they report the reason.
+//! - During the repair the node serves no data, does not vote and exports nothing. Metrics and probes
+//!   report the reason, and native clients are refused with it.
 //! - The snapshot comes from a trusted member, and ends at or after the first entry in this node's
 //!   log.
 //!
@@ -27,7 +27,7 @@ use self::plan::{Outcome, Phase};
 use super::error::{HealError, StartError};
 use super::keys;
 use super::limits::log_options;
-use super::listeners::bind_all;
+use super::listeners::{bind_all, bind_native};
 use super::observer::Observer;
 use super::tls::Certificates;
 use crate::actors::Trust;
@@ -37,6 +37,7 @@ use crate::entropy;
 use crate::http::{HttpServer, Readiness};
 use crate::net::Listener;
 use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
+use crate::rpc::server::refuse_while_repairing;
 use crate::rpc::transport;
 use crate::runtime::blocking;
 use crate::storage::migrate::convert_log;
@@ -145,7 +146,16 @@ async fn repair(
         logged_failures,
         failure,
     };
-    Box::pin(repair.run()).await
+    let listeners = bind_native(config, certificates).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot tell clients about the repair");
+        Vec::new()
+    });
+    let refusing = Vec::from_iter(listeners.into_iter().map(|it| refuse_while_repairing(it, ours)));
+    let repaired = Box::pin(repair.run()).await;
+    for listener in refusing {
+        listener.stop(Duration::ZERO).await;
+    }
+    repaired
 }
 
 /// Returns all other members that this node knows.

@@ -127,13 +127,7 @@ impl<A: Acceptor> RpcProtocol<A> {
     }
 
     pub(super) fn connection_limits(&self) -> ConnectionLimits {
-        ConnectionLimits {
-            connections_max: self.limits.connections_max,
-            setup_timeout: self.limits.handshake_timeout,
-            unacknowledged_max: self.limits.unacknowledged_max,
-            unreachable_max: None,
-            expects_bursts: false,
-        }
+        self.limits.of_connections()
     }
 
     pub(super) async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {

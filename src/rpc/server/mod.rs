@@ -6,6 +6,7 @@
 //!   connection     one task each: frames in, admission, handlers, frames out
 //!   store_service  the calls of clients -> service::Session
 //!   peer_service   the calls of peers   -> service::PeerCalls
+//!   repairing      the refusal of clients while the state is repaired
 //! ```
 //!
 //! Every queue here is bounded, and a client affects others only through its share of the budgets
@@ -17,6 +18,7 @@ pub mod limits;
 mod listener;
 mod peer_port;
 mod peer_service;
+mod repairing;
 mod service;
 mod store_service;
 #[cfg(test)]
@@ -27,5 +29,6 @@ pub use limits::ListenerLimits;
 pub use listener::{REFUSAL_REASONS, RpcProtocol, serve};
 pub use peer_port::{SharedPort, serve_peers};
 pub use peer_service::PeerService;
+pub use repairing::refuse_while_repairing;
 pub use service::{Acceptor, ResponseOf, Service};
 pub use store_service::StoreService;

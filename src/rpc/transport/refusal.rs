@@ -131,13 +131,18 @@ pub enum Refusal {
          stop all members and start this release on each"
     )]
     OutdatedPeer,
+    /// The node is replacing its corrupt or diverged state with that of a peer.
+    #[error(
+        "the node does not trust its data, and is repairing it from its peers; use another node"
+    )]
+    Repairing,
 }
 
 impl Refusal {
     /// Returns whether the refusal is transient, so that the same hello may be accepted later.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Full { .. } | Self::NotReady => true,
+            Self::Full { .. } | Self::NotReady | Self::Repairing => true,
             Self::WrongCluster { .. }
             | Self::NewerProtocol { .. }
             | Self::WrongNode { .. }
@@ -172,7 +177,7 @@ impl Refusal {
             Self::SignatureDoesNotMatch => "signature_does_not_match",
             Self::RequestTimeTooSkewed { .. } => "time_too_skewed",
             Self::TlsRequired => "no_tls",
-            Self::NotReady => "not_ready",
+            Self::NotReady | Self::Repairing => "not_ready",
             Self::StaleStart { .. } => "stale_start",
             Self::OtherCertificate { .. } => "other_certificate",
             Self::OutdatedPeer => "outdated_peer",

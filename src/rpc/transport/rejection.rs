@@ -4,7 +4,7 @@
 //! another field. A client therefore reports the typed cause here, where the command line looks it
 //! up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{ConnectError, HandshakeError, Refusal};
@@ -57,12 +57,21 @@ struct Known {
     by_endpoint: BTreeMap<String, Rejection>,
     /// The last rejection, unless a node has accepted a connection or refused a request since.
     last: Option<Rejection>,
+    /// The endpoints that refused their last handshake because they are repairing their state.
+    repairing: BTreeSet<String>,
 }
 
 impl Rejections {
     /// Records a failed handshake.
-    pub(crate) fn failed(&self, endpoint: &str, rejection: Option<Rejection>) {
+    pub(crate) fn failed(&self, endpoint: &str, error: &ConnectError) {
         let mut known = self.known();
+        match error {
+            ConnectError::Handshake {
+                source: HandshakeError::Refused(Refusal::Repairing), ..
+            } => known.repairing.insert(endpoint.to_owned()),
+            _ => known.repairing.remove(endpoint),
+        };
+        let rejection = Rejection::of(error);
         known.last = rejection.or(known.last);
         match rejection {
             Some(rejection) => known.by_endpoint.insert(endpoint.to_owned(), rejection),
@@ -74,6 +83,7 @@ impl Rejections {
     pub(crate) fn accepted(&self, endpoint: &str) {
         let mut known = self.known();
         known.last = None;
+        known.repairing.remove(endpoint);
         known.by_endpoint.remove(endpoint);
     }
 
@@ -87,6 +97,11 @@ impl Rejections {
     /// Returns why an endpoint rejected its last handshake.
     pub(crate) fn at(&self, endpoint: &str) -> Option<Rejection> {
         self.known().by_endpoint.get(endpoint).copied()
+    }
+
+    /// Returns whether an endpoint refused its last handshake because it is repairing its state.
+    pub(crate) fn is_repairing(&self, endpoint: &str) -> bool {
+        self.known().repairing.contains(endpoint)
     }
 
     /// Returns the rejection behind a request that has just found no endpoint available.
@@ -124,15 +139,33 @@ mod tests {
         }
     }
 
+    fn failure(source: HandshakeError) -> ConnectError {
+        ConnectError::Handshake { address: String::new(), source }
+    }
+
+    #[test]
+    fn a_repair_is_known_until_the_next_handshake_and_hides_no_rejection() {
+        let (rejections, repairing) = (Rejections::default(), Refusal::Repairing);
+        rejections.failed("a", &failure(HandshakeError::TlsUnexpected));
+        for endpoint in ["b", "c"] {
+            rejections.failed(endpoint, &failure(HandshakeError::Refused(repairing.clone())));
+            assert!(rejections.is_repairing(endpoint));
+        }
+        assert_eq!((rejections.last(), rejections.at("b")), (Some(Rejection::Tls), None));
+        rejections.failed("b", &failure(HandshakeError::Timeout));
+        rejections.accepted("c");
+        assert!(["a", "b", "c"].iter().all(|endpoint| !rejections.is_repairing(endpoint)));
+    }
+
     #[test]
     fn a_rejection_outlasts_a_stopped_node_but_not_one_that_accepts() {
         let rejections = Rejections::default();
-        rejections.failed("a", Some(Rejection::Tls));
-        rejections.failed("b", None);
+        rejections.failed("a", &failure(HandshakeError::TlsUnexpected));
+        rejections.failed("b", &failure(HandshakeError::Timeout));
         assert_eq!((rejections.last(), rejections.at("b")), (Some(Rejection::Tls), None));
         rejections.accepted("c");
         assert_eq!((rejections.last(), rejections.at("a")), (None, Some(Rejection::Tls)));
-        rejections.failed("a", None);
+        rejections.failed("a", &failure(HandshakeError::Timeout));
         assert_eq!(rejections.at("a"), None);
     }
 }
