@@ -40,8 +40,8 @@ pub(crate) struct PageCursor {
 }
 
 /// Fails if the file ends before a page that is in use, if LMDB would search a tree in the wrong
-/// way, or if the tables count more pages than exist. Call this before LMDB maps it. A missing or
-/// empty file passes.
+/// way, or if the tables count more pages than can be in use. Call this before LMDB maps it. A
+/// missing or empty file passes.
 pub(crate) fn check_before_open(path: &Path) -> Result<(), StorageError> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -50,7 +50,9 @@ pub(crate) fn check_before_open(path: &Path) -> Result<(), StorageError> {
     let check = |file: PageFile| match file.tables(&mut PageSet::new(file.pages())) {
         Err(error @ PageError::Flags) => Err(error),
         // The store would seem full, and a leader would compact the history of all members.
-        Ok(tables) if counted_pages(&tables) > file.meta.last_page => Err(PageError::TooManyPages),
+        Ok(tables) if counted_pages(&tables) > file.pages_not_free() => {
+            Err(PageError::TooManyPages)
+        }
         _ => file.check_length(),
     };
     match PageFile::new(file).and_then(|file| file.map_or(Ok(()), check)) {
@@ -133,6 +135,13 @@ impl PageFile {
         cursor.tables += usize::from(next.is_none());
         cursor.key = next;
         Ok(Some(read_bytes))
+    }
+
+    /// Returns an upper bound of the pages in use. A corrupt free list counts as empty, and is left
+    /// to the full checks.
+    fn pages_not_free(&self) -> u64 {
+        let free = self.free_pages(&mut PageSet::new(self.pages())).map_or(0, |free| free.len());
+        self.meta.last_page.saturating_sub(free as u64)
     }
 
     /// Returns the free pages in ascending order.

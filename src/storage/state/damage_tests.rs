@@ -309,7 +309,7 @@ async fn an_incremental_page_check_detects_corrupt_branch_pointers() {
 }
 
 #[tokio::test]
-async fn a_state_whose_table_counts_more_pages_than_exist_does_not_open() {
+async fn a_state_whose_table_counts_more_pages_than_are_in_use_does_not_open() {
     let directory = tempfile::tempdir().expect("a directory");
     make(directory.path()).await;
     let data = directory.path().join("state/1/data.mdb");
@@ -325,6 +325,20 @@ async fn a_state_whose_table_counts_more_pages_than_exist_does_not_open() {
         assert!(error.contains("page count"), "{error}");
         flip_all();
     }
+    // Counts that fit the file only if its free pages were in use too.
+    let file = PageFile::open(&data).expect("intact meta pages").expect("it is not empty");
+    let in_use = file.pages_in_use();
+    let free = in_use.last().expect("a page") - 1 - in_use.len() as u64;
+    assert!(free >= 16, "only {free} pages are free");
+    let mut inflated = contents.clone();
+    for at in trees.iter().map(|tree| *tree as usize + 16) {
+        let count = inflated[at..].first_chunk_mut().expect("a count");
+        *count = u64::from_ne_bytes(*count).wrapping_add(free).to_ne_bytes();
+    }
+    fs::write(&data, inflated).expect("writable");
+    let error = open(directory.path()).err().expect("it is refused").to_string();
+    assert!(error.contains("page count"), "{error}");
+    fs::write(&data, contents).expect("writable");
     open(directory.path()).expect("all is as before").shutdown();
 }
 
