@@ -152,7 +152,8 @@ async fn two_corrupt_members_repair_from_the_third_without_a_leader() {
         assert!(metrics.contains("chainfire_untrusted{reason=\"state_damaged\"} 1"), "{metrics}");
         assert!(cluster.nodes[damaged].is_running());
         cluster.nodes[damaged].wait_logged("cannot get a healthy state").await;
-        let refused = cluster.client_of(damaged).connect().await.expect_err("it serves no client");
+        let mut each = cluster.client_of(damaged).cluster().status_of_each().await;
+        let refused = each.remove(0).1.expect_err("it serves no client");
         assert!(refused.to_string().contains("is repairing it from its peers"), "{refused}");
     }
     cluster.nodes[1].start();
