@@ -100,7 +100,7 @@ pub(crate) enum PageError {
     /// A tree has flags that it was not created with.
     #[error("the flags of one of its trees are damaged")]
     Flags,
-    /// The page counts of the tables exceed the file.
+    /// The tables count more pages than can be in use.
     #[error("the page count of one of its trees is damaged")]
     TooManyPages,
     /// A record is corrupt.
