@@ -1,4 +1,4 @@
-//! Checks and reloads of certificates and settings, in a node that runs as a separate process.
+//! Checks, reloads and repairs of a node that runs as a separate process.
 
 use std::fs;
 use std::path::Path;
@@ -22,12 +22,16 @@ async fn metrics(config: &NodeConfig) -> String {
     response
 }
 
-/// Writes `config` to `path`, starts a node with it, and waits until the node is ready.
-fn start(config: &NodeConfig, path: &Path) -> Process {
+/// Writes `config` to `path`, and starts a node with it.
+fn launch(config: &NodeConfig, path: &Path) -> Process {
     fs::write(path, toml::to_string(config).expect("serialisable")).expect("written");
     let mut command = Command::new(PROGRAM);
-    let node =
-        Process::start(command.args(["serve", "--config"]).arg(path), &path.with_extension("log"));
+    Process::start(command.args(["serve", "--config"]).arg(path), &path.with_extension("log"))
+}
+
+/// Like `launch`, and waits until the node is ready.
+fn start(config: &NodeConfig, path: &Path) -> Process {
+    let node = launch(config, path);
     node.wait_ready();
     node
 }
@@ -122,4 +126,64 @@ fn sighup_does_not_stop_a_node_without_certificates() {
     node.signal("HUP");
     node.wait_logged("reloaded the settings; applied: none");
     stop(node);
+}
+
+#[test]
+fn a_repairing_node_tells_only_clients_with_a_certificate() {
+    let files = tempfile::tempdir().expect("a directory");
+    let authority = Authority::new(files.path(), "ours");
+    let client = Some(section(&authority.issue("node", &["127.0.0.1"]), Some(&authority.ca)));
+    let [address, peer_a, peer_b] = free_addresses();
+    let member = |name: &str, peer| {
+        let tls = TlsConfig { client: client.clone(), ..TlsConfig::default() };
+        let mut config = config(&files.path().join(name), tls);
+        (config.name, config.listen_peer) = (name.to_owned(), peer);
+        config.initial_cluster = Some(format!("a={peer_a},b={peer_b}").parse().expect("valid"));
+        config.auth.insecure_no_auth = true;
+        config
+    };
+    let (a, b) =
+        (NodeConfig { listen_client: address, ..member("a", peer_a) }, member("b", peer_b));
+    let run = |config: &NodeConfig, file: &str| launch(config, &files.path().join(file));
+    let identity = authority.issue("client", &["client"]);
+    let text = |path: &Path| path.to_str().expect("text").to_owned();
+    let (ca, cert, key) = (text(&authority.ca), text(&identity.certificate), text(&identity.key));
+    let tls = ["--tls-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
+    let chainfire = |tls: &[&str], command: &str| {
+        let output = Command::new(PROGRAM)
+            .args(["--endpoints", &address.to_string(), "--credentials", "none"])
+            .args(tls)
+            .arg(command)
+            .output();
+        let output = output.expect("it runs");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        (output.status.success(), text)
+    };
+
+    let nodes = [run(&a, "a.toml"), run(&b, "b.toml")];
+    for node in &nodes {
+        node.wait_ready();
+    }
+    nodes.into_iter().for_each(stop);
+    fs::write(a.data_dir.join("state/CURRENT"), "7 00000000\n").expect("writable");
+    let mut repairing = run(&a, "a-again.toml");
+    repairing.wait_logged("repairing the state");
+
+    let (is_ok, status) = chainfire(&tls, "status");
+    let is_row = |line: &str| line.split_whitespace().eq([&address.to_string(), "repairing"]);
+    assert!(!is_ok && status.lines().any(is_row), "{status}");
+    let (is_ok, findings) = chainfire(&tls, "doctor");
+    let findings = Vec::from_iter(findings.split_whitespace()).join(" ");
+    let found = format!("the node at {address} is untrusted, and is repairing its state");
+    assert!(!is_ok && findings.contains(&found) && !findings.contains("--endpoints"), "{findings}");
+    for (tls, saying) in [(&tls[..2], "certificate"), (&[], "TLS")] {
+        let (is_ok, status) = chainfire(tls, "status");
+        assert!(!is_ok && status.contains(saying) && !status.contains("repairing"), "{status}");
+    }
+
+    let healthy = run(&b, "b-again.toml");
+    repairing.wait_ready();
+    let (is_ok, status) = chainfire(&tls, "status");
+    assert!(is_ok && !status.contains("repairing"), "{status}");
+    [repairing, healthy].into_iter().for_each(stop);
 }

@@ -203,6 +203,12 @@ fn joining(survey: &Survey, member: &Member) -> Finding {
     Finding::warning("member", format!("{name} is joining{stage}"), advice)
 }
 
+/// Reports a node that is repairing its state, and whose name is unknown.
+pub(super) fn repairing_endpoint(address: &str) -> Finding {
+    let found = format!("the node at {address} is untrusted, and is repairing its state");
+    Finding::failed("data", found, AWAIT_REPAIR)
+}
+
 /// Reports an endpoint at which no member responds. An unreachable member's own address is reported
 /// by [`state`] instead.
 fn non_member(survey: &Survey, (address, status): &EndpointStatus) -> Option<Finding> {
@@ -210,10 +216,7 @@ fn non_member(survey: &Survey, (address, status): &EndpointStatus) -> Option<Fin
         Ok(status) if survey.member_of(status).is_some() => return None,
         Ok(status) => status,
         Err(_) if survey.members.iter().any(|it| it.client_addr == *address) => return None,
-        Err(_) if survey.repairing.contains(address) => {
-            let found = format!("the node at {address} is untrusted, and is repairing its state");
-            return Some(Finding::failed("data", found, AWAIT_REPAIR));
-        }
+        Err(_) if survey.repairing.contains(address) => return Some(repairing_endpoint(address)),
         Err(error) => {
             let advice = match survey.rejecting.contains(address) {
                 true => "it may belong to another cluster; check --endpoints and the credentials",

@@ -68,17 +68,7 @@ pub(super) async fn run(
             let advice = "slow the clients, or raise limits.node_requests_max";
             vec![Finding::failed("cluster", error.line(), advice)]
         }
-        Err(error) => {
-            let is_local = matches!(error, CommandError::Credentials(_) | CommandError::Tls(_));
-            let advice = match is_local || error.is_rejection() {
-                true => "check --credentials and the --tls-* options",
-                false => {
-                    "check that the nodes are running and --endpoints is correct. Under 'chainfire \
-                     etcd', give a peer address, and root-credentials.toml from the data directory"
-                }
-            };
-            vec![Finding::failed("cluster", error.line(), advice)]
-        }
+        Err(error) => without_cluster(global, &error),
     };
     #[cfg(feature = "server")]
     if let Some(data_dir) = &arguments.data_dir {
@@ -101,6 +91,26 @@ pub(super) async fn run(
         0 => Ok(()),
         failed => Err(CommandError::Unhealthy { failed }),
     }
+}
+
+/// Reports why no endpoint responds.
+fn without_cluster(global: &GlobalOptions, error: &CommandError) -> Vec<Finding> {
+    let endpoints = global.endpoints.iter().filter(|it| !it.is_empty());
+    let (repairing, others): (Vec<_>, Vec<_>) =
+        endpoints.partition(|it| global.rejections.is_repairing(it));
+    let mut findings = Vec::from_iter(repairing.iter().map(|it| members::repairing_endpoint(it)));
+    if repairing.is_empty() || !others.is_empty() {
+        let is_local = matches!(error, CommandError::Credentials(_) | CommandError::Tls(_));
+        let advice = match is_local || error.is_rejection() {
+            true => "check --credentials and the --tls-* options",
+            false => {
+                "check that the nodes are running and --endpoints is correct. Under 'chainfire \
+                 etcd', give a peer address, and root-credentials.toml from the data directory"
+            }
+        };
+        findings.push(Finding::failed("cluster", error.line(), advice));
+    }
+    findings
 }
 
 /// Reports an unfinished import. Only an administrator may read its status.
