@@ -324,7 +324,7 @@ tests:
           - exp_labels: {severity: warning, job: chainfire, instance: a}
             exp_annotations:
               summary: Proposals from a are failing.
-              action: Clients see "outcome unknown". Check for leader elections and a full disk.
+              action: Clients see "unavailable" or "outcome unknown". Check for leader elections and a full disk.
               runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireproposalsfail
       - eval_time: 20m
         alertname: ChainfireOverloaded

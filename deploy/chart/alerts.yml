@@ -141,7 +141,7 @@ groups:
           severity: warning
         annotations:
           summary: "Proposals from {{ $labels.instance }} are failing."
-          action: Clients see "outcome unknown". Check for leader elections and a full disk.
+          action: Clients see "unavailable" or "outcome unknown". Check for leader elections and a full disk.
           runbook: /usr/share/doc/chainfire/operations/alerts.md#chainfireproposalsfail
 
       - alert: ChainfireFollowerUnheard

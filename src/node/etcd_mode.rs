@@ -11,7 +11,6 @@ use super::limits::log_options;
 use super::storage::OpenStorage;
 use crate::actors::RaftHandle;
 use crate::config::NodeConfig;
-use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::storage::directory::takeover::comes_from_etcd;
 use crate::storage::directory::{
@@ -97,10 +96,10 @@ pub(super) async fn advertise(raft: RaftHandle, nonce: u64, urls: MemberUrls) {
         it.written_format() >= COMMAND_FORMAT_4
             && it.claims.get(&node_id).is_some_and(|claim| claim.nonce == nonce)
     };
-    let write =
-        ForwardedWrite::of_cluster(LogOperation::Etcd(EtcdChange::Advertise(node_id, urls)));
+    let operation = LogOperation::Etcd(EtcdChange::Advertise(node_id, urls));
     while registry.wait_for(is_due).await.is_ok() {
-        match Box::pin(raft.propose(&write, Instant::now() + ATTEMPT_TIMEOUT)).await {
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
+        match Box::pin(raft.propose_internal(operation.clone(), deadline)).await {
             Ok(_) => return,
             Err(error) => tracing::debug!(%error, "the URLs were not published; retrying"),
         }

@@ -73,8 +73,8 @@ impl NodeMetrics {
         }
     }
 
-    /// Sets the number of this node's pending proposals, and the total number that ended without a
-    /// result from the state machine.
+    /// Sets the number of this node's pending proposals, and the total number of its clients'
+    /// writes that failed.
     pub fn proposals(&self, pending: u64, failed_total: u64) {
         self.inner.raft.pending.set(pending as f64);
         self.inner.raft.failed.absolute(failed_total);

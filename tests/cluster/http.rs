@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use chainfire::wait::eventually;
 
-use crate::cluster::harness::Cluster;
+use crate::cluster::harness::{Cluster, Node};
 
 /// Returns the whole response to a GET.
 pub fn get(address: SocketAddr, path: &str) -> String {
@@ -20,9 +20,14 @@ pub fn follow(link: &str) -> String {
 }
 
 fn get_with_host(host: &str, address: SocketAddr, path: &str) -> String {
+    send("GET", host, address, path)
+}
+
+/// Returns the whole response to a request without a body.
+fn send(method: &str, host: &str, address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener accepts connections");
     let close = "Connection: close";
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n{close}\r\n\r\n")
+    write!(stream, "{method} {path} HTTP/1.1\r\nHost: {host}\r\n{close}\r\n\r\n")
         .expect("the I/O succeeds");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
@@ -83,6 +88,39 @@ async fn a_scrape_shows_what_the_node_did() {
         "chainfire_request_seconds_bucket{method=\"write\"",
     ] {
         assert!(scrape.contains(family), "no {family} in\n{scrape}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
+async fn a_failed_write_counts_once_on_the_node_that_received_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(Node::set_insecure);
+    cluster.start_all();
+    let metric = |node: &Node, name| sample(&get(node.http, "/metrics"), name).unwrap();
+    let failed = |node: &Node| metric(node, "chainfire_raft_proposals_failed_total");
+    let leads = |node: &Node| metric(node, "chainfire_raft_is_leader") == 1.0;
+    let put = |node: &Node| send("PUT", &node.http.to_string(), node.http, "/v1/keys/key");
+
+    // First the leader is left alone, and then a follower.
+    for distance in [0, 1] {
+        let leader = eventually("a leader", async || cluster.nodes.iter().position(leads)).await;
+        let survivor = (leader + distance) % 3;
+        let response = put(&cluster.nodes[survivor]);
+        assert!(response.starts_with("HTTP/1.1 20"), "{response}");
+        // A new leader makes the members repeat their own proposals, which is no failure.
+        assert_eq!(Vec::from_iter(cluster.nodes.iter().map(failed)), [0.0; 3]);
+
+        cluster.nodes[(survivor + 1) % 3].kill();
+        cluster.nodes[(survivor + 2) % 3].kill();
+        let node = &mut cluster.nodes[survivor];
+        eventually("no quorum", async || !get(node.http, "/readyz").starts_with("HTTP/1.1 200"))
+            .await;
+        let response = put(node);
+        assert!(response.starts_with("HTTP/1.1 50"), "{response}");
+        assert_eq!(failed(node), 1.0);
+        node.kill();
+        cluster.start_all();
     }
 }
 

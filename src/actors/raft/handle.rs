@@ -44,7 +44,7 @@ impl RaftHandle {
         self.parts.engine.trust()
     }
 
-    /// Proposes a write on any node, and returns the state machine's response.
+    /// Proposes a client's write on any node, and returns the state machine's response.
     ///
     /// # Errors
     /// [`RequestError::OutcomeUnknown`] when the write may have been applied; any other error means
@@ -54,16 +54,20 @@ impl RaftHandle {
         write: &ForwardedWrite,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        self.parts.writes.propose(write, deadline).await
+        let counted = self.parts.writes.begin_client_write();
+        let response = self.parts.writes.propose(write, deadline).await;
+        counted.end(response.as_ref().err());
+        response
     }
 
-    /// Like [`propose`](Self::propose), without a request ID or a permission check.
+    /// Like [`propose`](Self::propose), without a request ID or a permission check. A failure is not
+    /// counted, because the caller retries.
     pub(crate) async fn propose_internal(
         &self,
         operation: impl Into<LogOperation>,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        self.propose(&ForwardedWrite::of_cluster(operation), deadline).await
+        self.parts.writes.propose(&ForwardedWrite::of_cluster(operation), deadline).await
     }
 
     /// Returns once this node's state reflects every write acknowledged before the call.
@@ -165,7 +169,7 @@ impl RaftHandle {
             && members.node_registry().format_of(node_id) == members.reads_format()
     }
 
-    /// Returns statistics on the proposals that this node made as the leader.
+    /// Returns the numbers of pending proposals and failed writes.
     pub fn proposals(&self) -> Proposals {
         self.parts.writes.proposals()
     }

@@ -1,9 +1,10 @@
-//! Counts the proposals that this node made as the leader, for metrics and for the quota.
+//! Counts the proposals in flight on a leader, and the failed writes of a node's clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::budget::Budget;
+use crate::types::RequestError;
 
 /// The proposal counters.
 #[derive(Clone, Debug, Default)]
@@ -19,9 +20,10 @@ struct Counts {
 /// The result of [`RaftHandle::proposals`](crate::actors::RaftHandle::proposals).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Proposals {
-    /// The number of proposals since startup that got no response or had an unknown outcome.
+    /// The number of writes of this node's clients since startup that found no leader or quorum,
+    /// timed out or were abandoned.
     pub failed_total: u64,
-    /// The number of proposals in flight.
+    /// The number of proposals that this node has in flight as the leader.
     pub pending: u64,
 }
 
@@ -31,7 +33,12 @@ impl ProposalCounts {
     pub(super) fn begin(&self, bytes: usize) -> Pending {
         self.0.pending.take(1);
         self.0.pending_bytes.take(bytes);
-        Pending { counts: Arc::clone(&self.0), bytes, is_committed: false }
+        Pending { counts: Arc::clone(&self.0), bytes }
+    }
+
+    /// Begins a client's write.
+    pub(super) fn begin_client_write(&self) -> ClientWrite<'_> {
+        ClientWrite { counts: &self.0, has_failed: true }
     }
 
     /// Returns the current counts.
@@ -48,27 +55,45 @@ impl ProposalCounts {
     }
 }
 
-/// A proposal in flight. It counts as failed if it is dropped without
-/// [`committed`](Self::committed).
+/// A proposal in flight.
 #[derive(Debug)]
 pub(super) struct Pending {
     counts: Arc<Counts>,
     bytes: usize,
-    is_committed: bool,
-}
-
-impl Pending {
-    /// Records that the state machine has responded.
-    pub(super) fn committed(mut self) {
-        self.is_committed = true;
-    }
 }
 
 impl Drop for Pending {
     fn drop(&mut self) {
         self.counts.pending.give_back(1);
         self.counts.pending_bytes.give_back(self.bytes);
-        if !self.is_committed {
+    }
+}
+
+/// A client's write, which may take many proposals. It counts as failed once, unless it
+/// [ends](Self::end) with a response or a refusal.
+#[derive(Debug)]
+pub struct ClientWrite<'a> {
+    counts: &'a Counts,
+    has_failed: bool,
+}
+
+impl ClientWrite<'_> {
+    /// Records the error that the client receives, if any.
+    pub fn end(mut self, error: Option<&RequestError>) {
+        self.has_failed = matches!(
+            error,
+            Some(
+                RequestError::OutcomeUnknown { .. }
+                    | RequestError::Unavailable { .. }
+                    | RequestError::DeadlinePassed
+            )
+        );
+    }
+}
+
+impl Drop for ClientWrite<'_> {
+    fn drop(&mut self) {
+        if self.has_failed {
             self.counts.failed.fetch_add(1, Relaxed);
         }
     }
@@ -77,15 +102,31 @@ impl Drop for Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Refusal;
 
     #[test]
     fn an_abandoned_proposal_is_no_longer_pending() {
         let counts = ProposalCounts::default();
-        let (answered, given_up) = (counts.begin(5), counts.begin(7));
+        let in_flight = (counts.begin(5), counts.begin(7));
         assert_eq!((counts.read().pending, counts.pending_bytes()), (2, 12));
-        answered.committed();
-        drop(given_up);
-        let read = Proposals { failed_total: 1, pending: 0 };
-        assert_eq!((counts.read(), counts.pending_bytes()), (read, 0));
+        drop(in_flight);
+        assert_eq!((counts.read(), counts.pending_bytes()), (Proposals::default(), 0));
+    }
+
+    #[test]
+    fn a_write_fails_if_it_is_abandoned_or_gets_neither_a_response_nor_a_refusal() {
+        let counts = ProposalCounts::default();
+        counts.begin_client_write().end(None);
+        for refusal in [Refusal::ReadOnly.into(), RequestError::Overloaded { retry_after_ms: 1 }] {
+            counts.begin_client_write().end(Some(&refusal));
+        }
+        assert_eq!(counts.read().failed_total, 0);
+
+        let unknown = RequestError::OutcomeUnknown { reason: String::new() };
+        for failure in [unknown, Refusal::NoLeader.into(), RequestError::DeadlinePassed] {
+            counts.begin_client_write().end(Some(&failure));
+        }
+        drop(counts.begin_client_write());
+        assert_eq!(counts.read().failed_total, 4);
     }
 }

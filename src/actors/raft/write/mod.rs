@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use self::batches::ForwardQueue;
-use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
+use self::counts::{ClientWrite, ProposalCounts};
 use self::large_writes::LargeWrites;
 use self::queue::ProposalQueue;
 use self::scans::LongScans;
@@ -85,9 +85,14 @@ impl Writes {
         }
     }
 
-    /// Returns statistics on the proposals that this node made as the leader.
+    /// Returns the numbers of pending proposals and failed writes.
     pub fn proposals(&self) -> Proposals {
         self.proposals.read()
+    }
+
+    /// Returns the guard that counts a client's write if it fails.
+    pub(super) fn begin_client_write(&self) -> ClientWrite<'_> {
+        self.proposals.begin_client_write()
     }
 
     /// Returns the log of slow requests.

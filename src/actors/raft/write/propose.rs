@@ -287,14 +287,8 @@ fn send_results(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResu
 }
 
 /// Waits until a command is committed and applied.
-async fn committed(outcome: oneshot::Receiver<Attempt>, pending: Pending) -> Attempt {
-    let attempt = outcome.await.unwrap_or_else(|_dropped| unknown("consensus stopped"));
-    match &attempt {
-        Attempt::Done(Ok(_) | Err(RequestError::Operation(_))) => pending.committed(),
-        Attempt::Outdated => pending.committed(),
-        _ => {}
-    }
-    attempt
+async fn committed(outcome: oneshot::Receiver<Attempt>, _pending: Pending) -> Attempt {
+    outcome.await.unwrap_or_else(|_dropped| unknown("consensus stopped"))
 }
 
 /// Waits for the outcome of an attempt that runs independently of its caller.
