@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Code, Streaming};
 
-use crate::cluster::harness::{Cluster, STABLE_LEADER, free_address, random_bytes};
+use crate::cluster::harness::{Cluster, free_address, random_bytes};
 use crate::cluster::join::metric;
 use crate::cluster::stream_faults::grpc::{Etcd, next};
 
@@ -20,7 +20,23 @@ const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// Starts nodes that serve etcd's clients, and connects to each.
 pub async fn start(nodes: usize, config: &str) -> (Cluster, Vec<Etcd>) {
-    let mut cluster = Cluster::new(nodes);
+    start_cluster(Cluster::new(nodes), config).await
+}
+
+/// Like `start`, with three nodes whose leader does not change on a busy machine. This is for tests
+/// that need the definite outcome of a write, which a leader change could make unknown.
+pub async fn start_with_stable_leader(config: &str) -> (Cluster, Vec<Etcd>) {
+    const TIMINGS: &str = "[raft]\nround_trip_max_ms = 10000\n\
+        election_timeout_min_ms = 20000\nelection_timeout_max_ms = 25000\n\
+        quorum_loss_probe_interval_ms = 50000\n";
+    let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.set_environment("CHAINFIRE_IGNORES_STALLS", "1");
+    }
+    start_cluster(cluster, &format!("{config}\n{TIMINGS}")).await
+}
+
+async fn start_cluster(mut cluster: Cluster, config: &str) -> (Cluster, Vec<Etcd>) {
     for node in &mut cluster.nodes {
         node.etcd = Some(free_address());
         node.set_config(config);
@@ -43,7 +59,7 @@ fn get(key: &'static str) -> RangeRequest {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn delivered_responses_do_not_use_up_a_users_budget() {
-    let (cluster, clients) = start(3, STABLE_LEADER).await;
+    let (cluster, clients) = start_with_stable_leader("").await;
     for (key, bytes) in [("large", 500_000), ("small", 6_000)] {
         put(&clients[0], key, bytes).await.expect("put");
         // This imitates a failed compare-and-swap in Kubernetes: a write that returns the current
@@ -66,7 +82,9 @@ async fn delivered_responses_do_not_use_up_a_users_budget() {
         }
     }
     assert!(metric(&cluster.nodes[1], "chainfire_session_answer_bytes") < 8e6);
-    for written in join_all((0..60).map(|_| put(&clients[2], "after", 1))).await {
+    // The node may have closed the first connection, which has sent no request.
+    let other = Etcd::connect(&cluster.nodes[2]).await;
+    for written in join_all((0..60).map(|_| put(&other, "after", 1))).await {
         written.expect("another member accepts the user's writes");
     }
 }

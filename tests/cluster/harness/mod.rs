@@ -20,12 +20,6 @@ pub use node::Node;
 pub use ports::free_address;
 pub use proxy::{Link, Proxy};
 
-/// Settings under which a busy machine causes no election. They are for tests that need the definite
-/// outcome of a write, which a leader change would make unknown.
-pub const STABLE_LEADER: &str = "[raft]\nround_trip_max_ms = 10000\n\
-    election_timeout_min_ms = 20000\nelection_timeout_max_ms = 25000\n\
-    quorum_loss_probe_interval_ms = 50000\n";
-
 /// Sleeps. Use it only when the duration itself is part of the test, such as the length of a fault.
 pub async fn sleep_for(time: Duration) {
     tokio::time::sleep(time).await;

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tonic::Code;
 
 use crate::cluster::backup::refused;
-use crate::cluster::harness::{Node, STABLE_LEADER, root_credentials};
+use crate::cluster::harness::{Node, root_credentials};
 use crate::cluster::{etcd_limits, http};
 
 /// Sends one put twice under the same request ID.
@@ -35,8 +35,7 @@ async fn put_and_retry(node: &Node, client: ClientId) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_member_audits_or_counts_a_refused_write_as_unauthorized() {
-    let (mut cluster, etcd) =
-        etcd_limits::start(3, &format!("worker_threads = 4\n{STABLE_LEADER}")).await;
+    let (mut cluster, etcd) = etcd_limits::start_with_stable_leader("worker_threads = 4").await;
     let client = cluster.client();
     client.cluster().set_read_only(true).await.expect("root may");
     for ((node, etcd), id) in cluster.nodes.iter().zip(&etcd).zip(1..) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{MembershipView, RaftMembers};
-use crate::failpoint::{Fault, planted};
+use crate::failpoint::{Fault, ignores_stalls, planted};
 use crate::storage::budget::is_ample;
 use crate::types::space::SpaceReports;
 use crate::types::{NodeId, NodeRole};
@@ -101,7 +101,8 @@ impl RaftMembers {
             }
             let unwritten = (appended.0.elapsed() >= WRITE_MAX).then_some(appended.1);
             let is_stalled = (mark.0.elapsed() >= STALL_MAX || unwritten.is_some())
-                && !planted(Fault::HungLeaderStays);
+                && !planted(Fault::HungLeaderStays)
+                && !ignores_stalls();
             // A stalled member cannot remove history, so its size says nothing about the others.
             let (candidates, needed_bytes) =
                 if is_stalled { (view.successors(me), 0) } else { self.with_more_space(&view) };
