@@ -21,7 +21,7 @@ struct Counts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Proposals {
     /// The number of writes of this node's clients since startup that found no leader or quorum,
-    /// timed out or were abandoned.
+    /// timed out or were abandoned. If a front end retries a write, each attempt counts.
     pub failed_total: u64,
     /// The number of proposals that this node has in flight as the leader.
     pub pending: u64,
@@ -78,7 +78,7 @@ pub struct ClientWrite<'a> {
 }
 
 impl ClientWrite<'_> {
-    /// Records the error that the client receives, if any.
+    /// Records the error that the caller receives, if any.
     pub fn end(mut self, error: Option<&RequestError>) {
         self.has_failed = matches!(
             error,
