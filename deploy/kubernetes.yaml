@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/component: database
     app.kubernetes.io/instance: chainfire
     app.kubernetes.io/name: chainfire
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 spec:
   maxUnavailable: 1
   selector:
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/component: database
     app.kubernetes.io/instance: chainfire
     app.kubernetes.io/name: chainfire
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 data:
   node.toml: |
     [backup]
@@ -57,7 +57,7 @@ metadata:
     app.kubernetes.io/component: database
     app.kubernetes.io/instance: chainfire
     app.kubernetes.io/name: chainfire
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 spec:
   # The names of single pods. Members must find each other before they are ready.
   clusterIP: None
@@ -79,7 +79,7 @@ metadata:
     app.kubernetes.io/component: database
     app.kubernetes.io/instance: chainfire
     app.kubernetes.io/name: chainfire
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
 spec:
   # Only ready pods receive connections.
   selector: {app: "chainfire"}
@@ -96,7 +96,7 @@ metadata:
     app.kubernetes.io/component: database
     app.kubernetes.io/instance: chainfire
     app.kubernetes.io/name: chainfire
-    app.kubernetes.io/version: 0.7.0
+    app.kubernetes.io/version: 0.8.0
   annotations:
     "chainfire/restore-generation": "0"
 spec:
@@ -113,7 +113,7 @@ spec:
         app.kubernetes.io/component: database
         app.kubernetes.io/instance: chainfire
         app.kubernetes.io/name: chainfire
-        app.kubernetes.io/version: 0.7.0
+        app.kubernetes.io/version: 0.8.0
       annotations:
         "checksum/settings": "d7a5d7cd6cb6a5144d2030ee4440bdf8176d51e34d4d2eb39aeca2cad89f9a9c"
         "prometheus.io/port": "4604"
@@ -148,7 +148,7 @@ spec:
             matchLabels: {app: "chainfire"}
       containers:
         - name: chainfire
-          image: "chainfire:0.7.0"
+          image: "chainfire:0.8.0"
           imagePullPolicy: IfNotPresent
           resources:
             requests:

@@ -7,7 +7,7 @@
 use std::io::{self, Write};
 
 #[cfg(feature = "tls")]
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 #[cfg(not(feature = "tls"))]
 use sha2::Digest as _;
 

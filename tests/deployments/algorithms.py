@@ -11,7 +11,7 @@ from tests.harness.waiting import TIMEOUT_S
 HASHES = ("SHA256", "SHA384", "SHA512")
 CURVES = ("P-256", "P-384", "P-521")
 KEYS = {
-    **{it: f"EC -pkeyopt ec_paramgen_curve:{it}" for it in ("P-224", *CURVES)},
+    **{it: f"EC -pkeyopt ec_paramgen_curve:{it}" for it in CURVES},
     **{f"RSA-{it}": f"RSA -pkeyopt rsa_keygen_bits:{it}" for it in (1024, 2048, 2560)},
     "RSA-e3": "RSA -pkeyopt rsa_keygen_pubexp:3",
     "ED25519": "ED25519",
@@ -27,8 +27,12 @@ def issue(name, key, ca, *options):
 
 def handshakes(key):
     """The options for each scheme with which both ends can sign."""
-    families = {"P": ["ECDSA"], "R": ["RSA", "RSA-PSS"], "E": []}[key[0]]
-    schemes = [f"{family}+{digest}" for family in families for digest in HASHES] or ["ed25519"]
+    if key in CURVES:
+        schemes = [f"ECDSA+{HASHES[CURVES.index(key)]}"]
+    elif key == "ED25519":
+        schemes = ["ed25519"]
+    else:
+        schemes = [f"{family}+{digest}" for family in ("RSA", "RSA-PSS") for digest in HASHES]
     return [("-tls1_3",), *(("-tls1_2", "-sigalgs", it, "-client_sigalgs", it) for it in schemes)]
 
 
@@ -58,9 +62,9 @@ def tls_algorithms(cluster):
         for options in handshakes(key):
             check(key, *options)
     for version, curve in itertools.product(("-tls1_2", "-tls1_3"), (*CURVES, "X25519")):
-        check("key exchange", version, "-groups", curve)
+        check("key exchange", version, "-groups", curve, is_served=curve != "P-521" or not cluster.is_chainfire)
 
-    signatures = [(ca, f"-{digest}") for ca in ("P-224", *CURVES, "RSA-2048", "RSA-e3") for digest in HASHES]
+    signatures = [(ca, f"-{digest}") for ca in (*CURVES, "RSA-2048", "RSA-e3") for digest in HASHES]
     for ca, *options in (*signatures, *(("RSA-2048", f"-{it}", *PSS) for it in HASHES), ("ED25519",)):
         for signer in (ca, f"other-{ca}"):
             issue("client", "RSA-2560", signer, *options)

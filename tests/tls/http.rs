@@ -16,9 +16,8 @@ use tokio_rustls::TlsConnector;
 use super::certificates::{Authority, section};
 use super::nodes::SingleNode;
 
-#[expect(deprecated, reason = "ring is the only provider that is built")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 /// Returns the TLS configuration of a third-party client.

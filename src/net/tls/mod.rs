@@ -2,8 +2,8 @@
 //!
 //! TLS provides confidentiality. Authorization relies on the signatures above it, with or without
 //! TLS. Chainfire's own protocols use TLS 1.3. HTTP and gRPC also accept 1.2, for third-party
-//! clients. The cryptography provider (ring) is set in each configuration instead of process-wide,
-//! so several nodes and other users of rustls can share a process.
+//! clients. The cryptography provider (aws-lc-rs) is set in each configuration instead of
+//! process-wide, so several nodes and other users of rustls can share a process.
 //!
 //! Sessions are not resumed. Connections are long-lived, and a certificate that is no longer
 //! trusted must not regain access through an old session.
@@ -11,8 +11,6 @@
 //! `TlsServer` and [`TlsClient`] hold the configuration for the next handshake. A reload replaces
 //! it completely or, if a file is invalid, not at all. Open connections stay open.
 
-#[cfg(feature = "etcd")]
-mod algorithms;
 mod client;
 #[cfg(feature = "server")]
 mod client_certificates;
@@ -36,6 +34,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, Error, SupportedProtocolVersion};
@@ -68,13 +67,8 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
 
 /// The algorithms that are supported, for error messages.
-const ALGORITHMS: &str = if cfg!(feature = "etcd") {
-    "keys must be RSA of 2,048 to 8,192 bits, Ed25519, P-256, P-384 or P-521, and \
-        signatures must use SHA-256, SHA-384 or SHA-512"
-} else {
-    "without the feature etcd, keys must be RSA of 2,048, 3,072 or 4,096 bits, Ed25519, \
-        P-256 or P-384, and signatures must use SHA-256 or SHA-384"
-};
+const ALGORITHMS: &str = "keys must be RSA of 2,048 to 8,192 bits, Ed25519, P-256, P-384 or \
+    P-521, and signatures must use SHA-256, SHA-384 or SHA-512";
 
 /// Builds one configuration for each set of [`VERSIONS`].
 fn for_versions<T>(
@@ -83,16 +77,18 @@ fn for_versions<T>(
     Ok([Arc::new(build(VERSIONS[0])?), Arc::new(build(VERSIONS[1])?)])
 }
 
-#[expect(deprecated, reason = "the manual says that there is no post-quantum key exchange")]
-fn ring_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
-}
-
+/// Returns the algorithms of rustls, with the key exchanges that Go's TLS has too.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    let provider = ring_provider();
-    #[cfg(feature = "etcd")]
-    let provider = algorithms::add_to(provider);
-    Arc::new(provider)
+    // Our own client sends a share for the first, and for the curve in it.
+    let kx_groups = vec![
+        kx_group::X25519MLKEM768,
+        kx_group::SECP256R1MLKEM768,
+        kx_group::SECP384R1MLKEM1024,
+        kx_group::X25519,
+        kx_group::SECP256R1,
+        kx_group::SECP384R1,
+    ];
+    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
 }
 
 /// Returns the name for which the certificate at `address` (`HOST:PORT`) must be valid.
