@@ -7,6 +7,14 @@ export interface ImportedPair {
   value: Bytes;
 }
 
+export interface ImportedFile {
+  pairs: ImportedPair[];
+  /** Keys that were attached to a lease are left out: without it, a lock would be held for ever. */
+  leased: number;
+}
+
+type Line = ImportedPair & { isLeased: boolean };
+
 const KEY_BYTES_MAX = 1_024;
 const FIELDS = ["key", "value", "lease", "version", "create_revision", "mod_revision"];
 
@@ -16,8 +24,8 @@ export function lineOf({ key, value, lease, version }: Pair): string {
 }
 
 /** Reads a file of lines; of two lines with one key the last one counts. Throws with the line's number. */
-export function readLines(text: string): ImportedPair[] {
-  const pairs = new Map<Bytes, ImportedPair>();
+export function readLines(text: string): ImportedFile {
+  const pairs = new Map<Bytes, Line>();
   for (const [index, line] of text.split("\n").entries()) {
     if (line.trim() === "") continue;
     const pair = readLine(line);
@@ -26,10 +34,11 @@ export function readLines(text: string): ImportedPair[] {
     pairs.delete(pair.key);
     pairs.set(pair.key, pair);
   }
-  return [...pairs.values()];
+  const kept = [...pairs.values()].filter(({ isLeased }) => !isLeased);
+  return { pairs: kept.map(({ key, value }) => ({ key, value })), leased: pairs.size - kept.length };
 }
 
-function readLine(line: string): ImportedPair | string {
+function readLine(line: string): Line | string {
   let fields: Record<string, unknown>;
   try {
     const value: unknown = JSON.parse(line);
@@ -40,10 +49,11 @@ function readLine(line: string): ImportedPair | string {
   }
   const unknown = Object.keys(fields).find((name) => !FIELDS.includes(name));
   if (unknown !== undefined) return `it has an unknown field “${unknown}”`;
-  const { key, value } = fields;
+  const { key, value, lease = 0 } = fields;
   if (typeof key !== "string" || typeof value !== "string") return "it needs a key and a value";
+  if (!Number.isInteger(lease)) return "its lease is not an integer";
   try {
-    const pair = { key: bytesFromBase64(key), value: bytesFromBase64(value) };
+    const pair = { key: bytesFromBase64(key), value: bytesFromBase64(value), isLeased: lease !== 0 };
     if (pair.key.length === 0) return "its key is empty";
     return pair.key.length > KEY_BYTES_MAX ? `its key is longer than ${KEY_BYTES_MAX} bytes` : pair;
   } catch {

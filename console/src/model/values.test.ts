@@ -75,8 +75,14 @@ describe("an export", () => {
   });
 
   it("is read back, and the last line with a key counts", () => {
-    const lines = `${lineOf({ ...pair, value: "old" as Bytes })}\n${lineOf(pair)}`;
-    expect(readLines(lines)).toEqual([{ key: pair.key, value: pair.value }]);
+    const permanent = { ...pair, lease: "0" };
+    const lines = `${lineOf({ ...permanent, value: "old" as Bytes })}\n${lineOf(permanent)}`;
+    expect(readLines(lines)).toEqual({ pairs: [{ key: pair.key, value: pair.value }], leased: 0 });
+  });
+
+  it("is read without the keys that had a lease, which are counted", () => {
+    const lines = lineOf(pair) + lineOf({ ...pair, key: "negative" as Bytes, lease: "-1" });
+    expect(readLines(lines)).toEqual({ pairs: [], leased: 2 });
   });
 
   it("names the line that is no pair", () => {
@@ -86,6 +92,7 @@ describe("an export", () => {
       ['{"key":"aw=="}', "a key and a value"],
       ['{"key":"k!","value":""}', "not base64"],
       ['{"key":"","value":""}', "key is empty"],
+      ['{"key":"aw==","value":"","lease":"7"}', "lease is not an integer"],
       ['{"key":"aw==","value":"","size":1}', "“size”"],
     ];
     for (const [line, reason] of table) expect(() => readLines(`\n${line}`), line).toThrow(reason);

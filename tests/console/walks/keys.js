@@ -145,6 +145,7 @@ async function movesMany(page) {
     { length: MANY },
     (_, index) => `{"key":"${base64(name(index))}","value":"dg=="}\n`,
   );
+  lines.push(`{"key":"${base64("many/lock/7")}","value":"","lease":7}\n`);
   await go(page, "keys?prefix=many%2F");
   await choose(page, "Import…");
   await page.getByLabel("File with a line").setInputFiles({
@@ -152,6 +153,7 @@ async function movesMany(page) {
     mimeType: "",
     buffer: Buffer.from(lines.join("")),
   });
+  await page.getByText("Skipped: 1 key that had a lease").waitFor();
   await page.getByRole("button", { name: "Store 3,000 keys" }).click();
 
   await page.getByRole("link", { name: "00000" }).focus();

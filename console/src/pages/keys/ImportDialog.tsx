@@ -4,7 +4,7 @@ import { OPERATIONS_MAX, getRanges, putPairs } from "../../api/keys";
 import type { Connection } from "../../api/connection";
 import { useAction, useSession } from "../../app/hooks";
 import { oneKey } from "../../model/ranges";
-import { batches, readLines, type ImportedPair } from "../../model/transfer";
+import { batches, readLines, type ImportedFile, type ImportedPair } from "../../model/transfer";
 import { count, number, size } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
 import { Check } from "../../parts/fields";
@@ -24,6 +24,7 @@ interface Plan {
   created: ImportedPair[];
   changed: ImportedPair[];
   same: number;
+  leased: number;
 }
 
 /** Stores the pairs of a file, after it has said which ones it creates and which it changes. */
@@ -70,7 +71,7 @@ export function ImportDialog({ onDone, onClose }: ImportDialogProps) {
           accept=".jsonl,.ndjson,.json,.txt"
           onChange={(event) => void action.run(() => choose(event.currentTarget.files?.[0]))}
         />
-        <p class="hint">“Export” and “chainfire export” write such files. Leases are left out.</p>
+        <p class="hint">“Export” and “chainfire export” write such files.</p>
       </div>
       {plan !== null && <PlanInWords plan={plan} />}
       {plan !== null && plan.changed.length > 0 && (
@@ -92,14 +93,15 @@ function PlanInWords({ plan }: { plan: Plan }) {
         {count(plan.created.length, "new key")}, {count(plan.changed.length, "key")} with a different value,{" "}
         {number(plan.same)} unchanged.
       </p>
+      {plan.leased > 0 && <p>Skipped: {count(plan.leased, "key")} that had a lease, such as locks.</p>}
       <Names title="New" pairs={plan.created} />
       <Names title="Different value" pairs={plan.changed} />
     </div>
   );
 }
 
-async function planOf(connection: Connection, pairs: ImportedPair[]): Promise<Plan> {
-  const plan: Plan = { created: [], changed: [], same: 0 };
+async function planOf(connection: Connection, { pairs, leased }: ImportedFile): Promise<Plan> {
+  const plan: Plan = { created: [], changed: [], same: 0, leased };
   for (const batch of batches(pairs, OPERATIONS_MAX, BATCH_BYTES_MAX)) {
     const there = await getRanges(
       connection,
