@@ -23,6 +23,8 @@
 
 #[doc(hidden)]
 pub mod canonical;
+#[doc(hidden)]
+pub mod console_session;
 pub mod credentials;
 #[doc(hidden)]
 pub mod date;

@@ -86,7 +86,7 @@ pub struct SigningKey {
 }
 
 /// Returns the bytes of the signing key for a scope.
-pub(crate) fn derive_bytes(secret: &SecretKey, scope: ScopeParts<'_>) -> Zeroizing<[u8; 32]> {
+fn derive_bytes(secret: &SecretKey, scope: ScopeParts<'_>) -> Zeroizing<[u8; 32]> {
     let mut first = Zeroizing::new(Vec::with_capacity(4 + secret.expose().len()));
     first.extend_from_slice(b"AWS4");
     first.extend_from_slice(secret.expose().as_bytes());

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use super::load::UserAgent;
+use crate::auth::console_session::ConsoleSession;
 use crate::auth::{AmzDate, Verified};
 use crate::rpc::transport::SessionUser;
 use crate::types::SignedRequest;
@@ -50,10 +51,12 @@ impl Caller {
         agent: UserAgent,
     ) -> Self {
         let by = verified.by();
-        let user = SessionUser {
-            principal: by.principal().clone(),
-            access_key_id: by.access_key_id().to_owned(),
+        // A console session has the restrictions of its access key, and ends with it.
+        let access_key_id = match ConsoleSession::parse(by.access_key_id()) {
+            Some(session) => session.access_key_id,
+            None => by.access_key_id().to_owned(),
         };
+        let user = SessionUser { principal: by.principal().clone(), access_key_id };
         let valid_seconds = verified.good_until_seconds().saturating_sub(now.unix_seconds());
         let signed = SignedRequest {
             signature: verified.signature().0,

@@ -45,6 +45,7 @@ mod request_ids;
 mod root_recovery;
 mod run_call;
 mod session;
+mod sign_out;
 mod survey;
 mod watch;
 

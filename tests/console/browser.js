@@ -1,6 +1,7 @@
 // A browser whose pages report every error, and are checked for accessibility.
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { chromium } from "playwright-core";
 
@@ -11,6 +12,8 @@ const AXE = readFileSync(
 const DIST = new URL("../../console/dist/", import.meta.url);
 /** Only decides how soon a hang is reported: on a busy machine, a first click takes over 10 s. */
 const STEP_MS = 120_000;
+
+const POLL_MS = 100;
 
 /** What a browser says of a refusal that the check provokes; everything else fails it. */
 const EXPECTED =
@@ -83,6 +86,15 @@ export async function signIn(page, { id, secret }) {
   await page.getByLabel("Access key ID").fill(id);
   await page.getByLabel("Secret", { exact: true }).fill(secret);
   await page.getByRole("button", { name: "Sign in" }).click();
+}
+
+/** Waits for a condition outside the page. */
+export async function until(isMet) {
+  const deadline = Date.now() + STEP_MS;
+  while (!(await isMet())) {
+    if (Date.now() > deadline) throw new Error(`never met: ${isMet}`);
+    await sleep(POLL_MS);
+  }
 }
 
 /** Goes somewhere as a link does, without loading the page anew. */

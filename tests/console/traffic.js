@@ -29,6 +29,11 @@ export async function post({ page, key, agent }, path, json) {
   return response.status;
 }
 
+/** Returns the session in a link. */
+export function sessionOf(link) {
+  return JSON.parse(Buffer.from(link.trim().split(/#\w+=/)[1], "base64url"));
+}
+
 /** Repeats a request. Returns a function that ends this, and fails if a request got no response. */
 export function repeat(request) {
   let isStopped = false;

@@ -27,7 +27,7 @@ PATHS = {
     "UserAdd": "auth/user/add", "Snapshot": "maintenance/snapshot",
 }  # fmt: skip
 RANGE_STREAM = grpc_client.Method("/etcdserverpb.KV/RangeStream", "RangeReq", "Empty")
-REFUSAL = re.compile("invalid auth token|auth store is old|permission denied|client certificate|access key|[Ss]ignature|may not")
+REFUSAL = re.compile("invalid auth token|auth store is old|permission denied|client certificate|access key|[Ss]ignature|SessionEnded|may not")
 
 
 @dataclass
@@ -35,8 +35,10 @@ class Credential:
     token: str = ""
     # The name of the files NAME.crt and NAME.key.
     certificate: str = ""
-    # As in the link of a console session: `id`, and `secret` or the signing keys of `days`.
+    # The `id` and the `secret` of an access key or a console session.
     key: dict | None = None
+    # Only the HTTP gateway accepts a console session.
+    is_session: bool = False
 
     def connect(self, host, port=PLAIN_PORT):
         stream = socket.create_connection((host, TLS_PORT if self.certificate else port), TIMEOUT_S)
@@ -52,12 +54,9 @@ class Credential:
             return {"Authorization": self.token} if self.token else {}
         date = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         scope, names = f"{date[:8]}/chainfire/chainfire/aws4_request", "host;x-amz-date"
-        if "days" in self.key:
-            key = bytes.fromhex(self.key["days"][date[:8]])
-        else:
-            key = f"AWS4{self.key['secret']}".encode()
-            for part in scope.split("/"):
-                key = hmac.digest(key, part.encode(), "sha256")
+        key = f"AWS4{self.key['secret']}".encode()
+        for part in scope.split("/"):
+            key = hmac.digest(key, part.encode(), "sha256")
         path, _, query = target.partition("?")
         request = f"{verb}\n{path}\n{query}\nhost:{authority}\nx-amz-date:{date}\n\n{names}\n{hashlib.sha256(body).hexdigest()}"
         text = f"AWS4-HMAC-SHA256\n{date}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"

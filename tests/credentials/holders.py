@@ -199,13 +199,11 @@ class AccessKey(Holder):
 
 class Session(AccessKey):
     def issue(self, life_s):
-        self.create_key()
-        # A session has signing keys only for its own days.
-        wait_for("the next day", lambda: time.time() % 86_400 < 86_400 - 90)
+        self.key = dict(zip(("id", "secret"), self.create_key(), strict=True))
         arguments = ("ui", "--print", "--for", f"{life_s}s", "--http-endpoint", f"{self.host}:{HTTP_PORT}")
         link = self.site.command(*arguments, credentials=f"{self.name}.toml")
-        self.key = json.loads(base64.urlsafe_b64decode(link.strip().partition("#key=")[2] + "=="))
-        return Credential(key=self.key)
+        session = json.loads(base64.urlsafe_b64decode(link.strip().partition("#key=")[2] + "=="))
+        return Credential(key=session, is_session=True)
 
 
 class AdministratorSession(Session):

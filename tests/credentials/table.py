@@ -34,12 +34,13 @@ class Calls:
         self.lease = int(self.root("lease/grant", TTL=holders.LONG_S)["ID"])
         revision = self.write()
         holder.site.settle()
-        for front in (Json,) if credential.key else (Grpc, Json, WebSocket):
+        fronts = (Json,) if credential.key else (Grpc, Json, WebSocket)
+        for front in () if credential.is_session else fronts:
             self.open_on_etcd_port(front, partial(front, host, credential))
         if credential.key:
             self.unsent["Http put"] = Http(host, credential, "/v1/kv/put", {"key": holder.name.encode()})
             self.start("Http watch", Http(host, credential, f"/v1/watch?key={holder.name}%2Fk"))
-        if credential.key and "secret" in credential.key:
+        if credential.key and not credential.is_session:
             native = partial(Native, host, credential, holder.site.cluster.chainfire)
             self.unsent["Native get"] = native("get", self.key)
             self.start("Native watch", native("watch", self.key, "--rev", revision))

@@ -11,6 +11,7 @@ mod no_auth;
 mod openapi;
 mod refused;
 mod replay;
+mod sessions;
 mod streaming;
 mod support;
 mod users;

@@ -9,20 +9,20 @@ use tokio::time::timeout;
 use crate::gateway::support::{Request, Server};
 
 /// A streaming response.
-struct WatchStream {
+pub struct WatchStream {
     stream: TcpStream,
     read: String,
 }
 
 impl WatchStream {
-    async fn open(server: &Server, request: &Request) -> Self {
+    pub async fn open(server: &Server, request: &Request) -> Self {
         let mut stream = TcpStream::connect(&server.host).await.expect("the node is listening");
         stream.write_all(&request.to_bytes()).await.expect("sent");
         Self { stream, read: String::new() }
     }
 
     /// Reads until `text` arrives, and returns everything up to and including it.
-    async fn until(&mut self, text: &str) -> String {
+    pub async fn until(&mut self, text: &str) -> String {
         let mut piece = [0; 4_096];
         loop {
             if let Some(at) = self.read.find(text) {

@@ -94,6 +94,11 @@ export async function whoAmI(connection: Connection): Promise<WhoAmI> {
   };
 }
 
+/** Ends the session that signs, on every member. False: it is an access key, which stays valid. */
+export async function endSession(connection: Connection): Promise<boolean> {
+  return (await connection.post<{ ended: boolean }>("/v1/sign-out", undefined, true)).ended;
+}
+
 /** More than a cluster has; a bound all the same. */
 const PAGES_MAX = 100;
 

@@ -1,4 +1,4 @@
-import type { Bytes } from "../model/bytes";
+import { hexFromArray, type Bytes } from "../model/bytes";
 import { NO_ANSWER, Problem, isAbort, noAnswer, problemOf } from "./problem";
 import { encodeQuery, type Signer, type Unsigned } from "./signer";
 
@@ -170,9 +170,7 @@ function unsigned(method: string, path: string, { query = {}, body }: Options): 
 }
 
 function nonce(): string {
-  return Array.from(crypto.getRandomValues(new Uint8Array(12)), (byte) =>
-    byte.toString(16).padStart(2, "0"),
-  ).join("");
+  return hexFromArray(crypto.getRandomValues(new Uint8Array(12)));
 }
 
 function pause(ms: number, signal?: AbortSignal): Promise<void> {

@@ -14,7 +14,7 @@ export class Problem extends Error {
 
   /** Whether the key itself is refused, and not only this request. */
   get endsSession(): boolean {
-    return this.status === 403 && ["SignatureDoesNotMatch", "InvalidAccessKeyId"].includes(this.code);
+    return this.status === 403 && ["SignatureDoesNotMatch", "SessionEnded"].includes(this.code);
   }
 
   get isCompacted(): boolean {

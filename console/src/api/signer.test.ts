@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 
 import { bytesFromText, type Bytes } from "../model/bytes";
-import { Signer, dayKeys, encodeQuery, type Unsigned } from "./signer";
+import { Signer, deriveSession, encodeQuery, type Unsigned } from "./signer";
 
 // AWS's documented examples for S3, whose paths are encoded once as ours are:
 // https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html
@@ -35,20 +35,6 @@ describe("a signature", () => {
     );
   });
 
-  it("is the same with the key of its day as with the secret", async () => {
-    const days = await dayKeys(CREDENTIALS.secret, "us-east-1", [AT.getTime()], "s3");
-    const derived = new Signer(
-      "examplebucket.s3.amazonaws.com",
-      "us-east-1",
-      { id: CREDENTIALS.id, days },
-      "s3",
-    );
-    const request = { method: "GET", path: "/", query: [], headers: {}, body: null };
-    expect(await derived.sign(request, AT)).toEqual(await signer.sign(request, AT));
-    const later = new Date("2013-05-25T00:00:00Z");
-    expect(await derived.sign(request, later)).not.toEqual(await signer.sign(request, later));
-  });
-
   it("covers a body", async () => {
     const body = new TextEncoder().encode("Welcome to Amazon S3.");
     const headers = await signer.sign({ method: "PUT", path: "/a", query: [], headers: {}, body }, AT);
@@ -57,6 +43,13 @@ describe("a signature", () => {
     );
     expect(headers["authorization"]).toContain("SignedHeaders=host;x-amz-content-sha256;x-amz-date");
     expect(headers).not.toHaveProperty("host");
+  });
+});
+
+it("a session has the secret that the node derives", async () => {
+  expect(await deriveSession({ id: "CF1", secret: "secret" }, 9, "7")).toEqual({
+    id: "CF1.9.7",
+    secret: "558994dbbcbc0683e70af6a66ab205c86c90b5f0f5d704e33bf13c0aa75c9a0d",
   });
 });
 

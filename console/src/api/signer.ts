@@ -1,31 +1,26 @@
 import { Sha256 } from "@aws-crypto/sha256-js";
-import { SignatureV4, getSigningKey } from "@smithy/signature-v4";
+import { SignatureV4 } from "@smithy/signature-v4";
 
-import { percentFromBytes, type Bytes } from "../model/bytes";
+import { hexFromArray, percentFromBytes, type Bytes } from "../model/bytes";
 
-/** Signing keys in hexadecimal, by the day in UTC (`YYYYMMDD`) whose requests they sign. */
-export type DayKeys = Record<string, string>;
-
-/** An access key with its secret, or with what was derived from that for a few days. */
-export type Credentials = { id: string; secret: string } | { id: string; days: DayKeys };
+/** An access key, or a session that is derived from one. */
+export interface Credentials {
+  id: string;
+  secret: string;
+}
 
 const SERVICE = "chainfire";
 
-/** Derives the signing keys for the days of some moments. */
-export async function dayKeys(
-  secret: string,
-  region: string,
-  moments: number[],
-  service = SERVICE,
-): Promise<DayKeys> {
-  const keys: DayKeys = {};
-  for (const moment of moments) {
-    const day = new Date(moment).toISOString().slice(0, 10).replaceAll("-", "");
-    const credentials = { accessKeyId: "", secretAccessKey: secret };
-    const key = await getSigningKey(Sha256, credentials, day, region, service);
-    keys[day] = Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("");
-  }
-  return keys;
+/** Derives a session that nodes accept until `ends`, as `src/auth/console_session.rs` does. */
+export async function deriveSession(
+  key: Credentials,
+  ends: number,
+  nonce = crypto.getRandomValues(new BigUint64Array(1)).join(),
+): Promise<Credentials> {
+  const id = `${key.id}.${ends}.${nonce}`;
+  const mac = new Sha256(key.secret);
+  mac.update(`chainfire console session\n${id}`);
+  return { id, secret: hexFromArray(await mac.digest()) };
 }
 
 export type Query = [name: string, value: Bytes][];
@@ -75,20 +70,11 @@ export class Signer {
     this.#signer = new ByteSigner({
       service,
       region,
-      credentials: {
-        accessKeyId: credentials.id,
-        secretAccessKey: "secret" in credentials ? credentials.secret : "",
-      },
+      credentials: { accessKeyId: credentials.id, secretAccessKey: credentials.secret },
       // Pages that came over plain HTTP have no digest of the browser's own.
       sha256: Sha256,
       uriEscapePath: false,
     });
-    if (!("days" in credentials)) return;
-    // The library takes no derived key, so its private method is replaced. On a day without a key the
-    // node still answers, and says so if it is this machine's clock that is wrong.
-    const find = async (_credentials: unknown, _region: string, day: string) =>
-      Uint8Array.from((credentials.days[day] ?? "00").match(/../g) ?? [], (byte) => parseInt(byte, 16));
-    Object.assign(this.#signer, { getSigningKey: find });
   }
 
   /** Returns the headers to send. `host` is signed, and set by the browser. */

@@ -11,7 +11,7 @@ import { MembersPage } from "../pages/members/MembersPage";
 import { OverviewPage } from "../pages/overview/OverviewPage";
 import { SignInPage } from "../pages/sign-in/SignInPage";
 import { route, type PageName } from "./route";
-import { readCluster, session, signIn, storedEntry, type Cluster } from "./session";
+import { readCluster, resume, session, signIn, type Cluster } from "./session";
 import { Shell, pagesFor } from "./Shell";
 
 const CONTENT: Record<PageName, () => preact.JSX.Element> = {
@@ -66,10 +66,7 @@ async function open(invitation: Invitation | null, found: (cluster: Cluster) => 
   try {
     if (!cluster.authentication) await signIn(cluster, null, false);
     else if (invitation !== null) await signIn(cluster, invitation, true);
-    else {
-      const stored = storedEntry();
-      if (stored !== null) await signIn(cluster, stored, true);
-    }
+    else await resume(cluster);
   } finally {
     found(cluster);
   }

@@ -2,10 +2,11 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import { duration } from "../model/words";
+import { Badge } from "../parts/small";
 import { Help, Settings } from "./Help";
 import { useSession } from "./hooks";
 import { PAGES, linkTo, route, type PageName } from "./route";
-import { isRoot, signOut, type Session } from "./session";
+import { isRoot, nodeSeconds, signOut, type Session } from "./session";
 import { usePageShortcuts, useShortcuts } from "./shortcuts";
 
 const TITLES: Record<PageName, string> = {
@@ -88,7 +89,7 @@ function TopBar({ page, pages, onOpen }: TopBarProps) {
         </nav>
       )}
       <div class="top-end">
-        <Ending ends={session.ends} />
+        {session.ends !== null && <Ending ends={session.ends} />}
         <span class="who">{nameOf(session)}</span>
         <button type="button" class="quiet" onClick={() => onOpen("settings")}>
           Settings
@@ -97,13 +98,19 @@ function TopBar({ page, pages, onOpen }: TopBarProps) {
           ?
         </button>
         {session.who !== null && (
-          <button type="button" class="quiet" onClick={() => signOut(null)}>
+          <button type="button" class="quiet" onClick={() => confirmSignOut(session)}>
             Sign out
           </button>
         )}
       </div>
     </header>
   );
+}
+
+function confirmSignOut(session: Session): void {
+  const isShared = session.prefix !== null;
+  if (isShared && !confirm("Signing out ends this link for everyone who has it.")) return;
+  void signOut(session);
 }
 
 function nameOf({ who }: Session): string {
@@ -121,14 +128,15 @@ export function Logo() {
   );
 }
 
-/** Until when the session lasts, when its key ends. */
-function Ending({ ends }: { ends: number | null }) {
-  const [now, setNow] = useState(Date.now());
+const ENDS_SOON_SECONDS = 3_600;
+
+/** How long the session still lasts. */
+function Ending({ ends }: { ends: number }) {
+  const [now, setNow] = useState(nodeSeconds());
   useEffect(() => {
-    if (ends === null) return;
-    const timer = setInterval(() => setNow(Date.now()), 1_000);
+    const timer = setInterval(() => setNow(nodeSeconds()), 1_000);
     return () => clearInterval(timer);
-  }, [ends]);
-  if (ends === null) return null;
-  return <span class="badge warn">expires in {duration(ends - now / 1_000)}</span>;
+  }, []);
+  const left = ends - now;
+  return <Badge tone={left < ENDS_SOON_SECONDS ? "warn" : "plain"}>expires in {duration(left)}</Badge>;
 }

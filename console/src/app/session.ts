@@ -1,13 +1,14 @@
 import { signal } from "@preact/signals";
 
-import { whoAmI, type WhoAmI } from "../api/access";
+import { endSession, whoAmI, type WhoAmI } from "../api/access";
 import { nodes } from "../api/cluster";
 import { Connection } from "../api/connection";
-import { Problem, noAnswer, problemOf } from "../api/problem";
-import { Signer, dayKeys, type Credentials } from "../api/signer";
+import { Problem, messageOf, noAnswer, problemOf } from "../api/problem";
+import { Signer, deriveSession, type Credentials } from "../api/signer";
 import type { Bytes } from "../model/bytes";
+import type { Invitation } from "../model/fragment";
 import { isAllowed, readableParts, type Access, type KeyRange } from "../model/ranges";
-import { duration } from "../model/words";
+import { duration, moment } from "../model/words";
 import { preferences } from "./preferences";
 
 export interface Cluster {
@@ -22,21 +23,19 @@ export interface Session {
   cluster: Cluster;
   /** Null: this cluster asks nobody who they are. */
   who: WhoAmI | null;
-  /** When the key ends, in seconds since 1970; null = it does not. */
+  /** When it expires, in seconds since 1970; null without authentication. */
   ends: number | null;
   /** The only keys that the page shows; null = all that the key may read. */
   prefix: Bytes | null;
 }
 
-export type Entry = Credentials & {
-  ends: number | null;
-  prefix: Bytes | null;
-};
-
 const STORED_AS = "chainfire-session";
 /** When the page was last used: a tab that is restored later must not begin to count anew. */
 const USED_AS = "chainfire-used";
-const DAY_MS = 86_400_000;
+/** How long the session of a typed access key lasts. */
+const TYPED_SECONDS = 86_400;
+
+const ENDED = "The session has expired or was signed out.";
 
 /** Production pages come from the node whose address is signed; the development server is another. */
 const AUTHORITY = import.meta.env.VITE_AUTHORITY ?? location.host;
@@ -45,43 +44,50 @@ export const session = signal<Session | null>(null);
 /** Why the last session closed. */
 export const farewell = signal<string | null>(null);
 
+/** How far the node's clock, by which sessions expire, is ahead of this machine's. */
+let clockOffsetMs = 0;
+
+/** The node's time, in seconds since 1970. */
+export function nodeSeconds(): number {
+  return Math.floor((Date.now() + clockOffsetMs) / 1_000);
+}
+
 export async function readCluster(): Promise<Cluster> {
   const response = await fetch("/ui/cluster.json", { cache: "no-store" }).catch(() => {
     throw noAnswer();
   });
   if (!response.ok) throw await problemOf(response);
+  const date = response.headers.get("date");
+  clockOffsetMs = date === null ? 0 : Date.parse(date) - Date.now();
   return (await response.json()) as Cluster;
 }
 
-/** Opens a session, after the node has accepted its key. */
-export async function signIn(cluster: Cluster, entry: Entry | null, isKept: boolean): Promise<void> {
-  if (entry?.ends != null && entry.ends * 1_000 <= Date.now()) {
-    throw new Problem(403, "KeyEnded", "this link has expired; ask for a new one");
-  }
-  const signer =
-    entry === null ? null : new Signer(cluster.authority ?? AUTHORITY, cluster.cluster_name, entry);
-  const connection = new Connection(signer, () => {
-    sessionStorage.removeItem(STORED_AS);
-    if (session.peek() !== null)
-      signOut("The node no longer accepts this access key. It has expired or was disabled.");
-  });
+/** The typed secret is not kept: a session is derived from it. */
+export async function signInWithKey(cluster: Cluster, key: Credentials, isKept: boolean): Promise<void> {
+  const ends = nodeSeconds() + TYPED_SECONDS;
+  await signIn(cluster, { ...(await deriveSession(key, ends)), ends, prefix: null }, isKept);
+}
+
+/** Opens a session, after the node has accepted it. */
+export async function signIn(cluster: Cluster, entry: Invitation | null, isKept: boolean): Promise<void> {
+  const connection = connect(cluster, entry);
   const who = entry === null ? null : await identify(connection, entry.id);
-  if (isKept && entry !== null)
-    sessionStorage.setItem(STORED_AS, JSON.stringify(await storable(cluster, entry)));
+  if (isKept && entry !== null) sessionStorage.setItem(STORED_AS, JSON.stringify(entry));
   farewell.value = null;
   session.value = { connection, cluster, who, ends: entry?.ends ?? null, prefix: entry?.prefix ?? null };
   startTimers();
   if (who !== null && !who.isKnown) void learnWho(connection);
 }
 
-/** A secret that does not expire is never stored: the signing keys up to the end of tomorrow are. */
-async function storable(cluster: Cluster, entry: Entry): Promise<Entry> {
-  if (!("secret" in entry) || entry.ends !== null) return entry;
-  const now = Date.now();
-  // Yesterday's is for a node whose clock is behind.
-  const days = await dayKeys(entry.secret, cluster.cluster_name, [now - DAY_MS, now, now + DAY_MS]);
-  const ends = ((Math.floor(now / DAY_MS) + 2) * DAY_MS) / 1_000;
-  return { id: entry.id, days, ends, prefix: entry.prefix };
+function connect(cluster: Cluster, entry: Invitation | null): Connection {
+  const authority = cluster.authority ?? AUTHORITY;
+  const signer = entry === null ? null : new Signer(authority, cluster.cluster_name, entry);
+  const connection: Connection = new Connection(signer, ({ code }) => {
+    if (session.peek() === null) sessionStorage.removeItem(STORED_AS);
+    if (session.peek()?.connection !== connection) return;
+    close(code === "SessionEnded" ? ENDED : "The access key of this session was disabled or removed.");
+  });
+  return connection;
 }
 
 const IDENTIFY_MS = 2_000;
@@ -117,16 +123,39 @@ async function learnWho(connection: Connection): Promise<void> {
   }
 }
 
-export function storedEntry(): Entry | null {
+/** Continues the session that this tab had before a reload, unless it is over. */
+export async function resume(cluster: Cluster): Promise<void> {
   const text = sessionStorage.getItem(STORED_AS);
-  if (text === null) return null;
-  const entry = JSON.parse(text) as Entry;
+  if (text === null) return;
+  const entry = JSON.parse(text) as Invitation;
   const reason = whyOver(entry.ends, Number(sessionStorage.getItem(USED_AS)));
-  if (reason !== null) signOut(reason);
-  return reason === null ? entry : null;
+  if (reason === null) await signIn(cluster, entry, true);
+  else leave({ ...entry, connection: connect(cluster, entry) }, reason);
 }
 
-export function signOut(reason: string | null): void {
+type Leaving = Pick<Session, "connection" | "ends" | "prefix">;
+
+/** Forgets the session at once, and has the cluster end it, so that its link stops working. */
+export async function signOut({ connection, ends }: Leaving, reason = "You have signed out."): Promise<void> {
+  close("Ending the session…");
+  const until = moment(new Date((ends ?? 0) * 1_000), preferences.peek().zone);
+  const stays = `Its link stays valid until ${until}, unless its access key is disabled.`;
+  try {
+    farewell.value = (await endSession(connection)) ? reason : `${reason} ${stays}`;
+  } catch (error) {
+    const hasEnded = error instanceof Problem && error.endsSession;
+    const failure = `This page has forgotten the session, but could not end it: ${messageOf(error)}.`;
+    farewell.value = hasEnded ? reason : `${failure} ${stays}`;
+  }
+}
+
+/** Others may use the same read-only link, so it ends only when somebody asks for that. */
+function leave(left: Leaving, reason: string): void {
+  if (left.prefix === null && reason !== ENDED) void signOut(left, reason);
+  else close(reason);
+}
+
+function close(reason: string): void {
   sessionStorage.removeItem(STORED_AS);
   clearInterval(timer);
   farewell.value = reason;
@@ -148,12 +177,12 @@ function closeWhenOver(): void {
   const current = session.peek();
   if (current === null || current.who === null) return;
   const reason = whyOver(current.ends, lastUse);
-  if (reason !== null) signOut(reason);
+  if (reason !== null) leave(current, reason);
 }
 
 function whyOver(ends: number | null, usedAt: number): string | null {
   const { idleMinutes } = preferences.peek();
-  if (ends !== null && Date.now() >= ends * 1_000) return "The session has expired.";
+  if (ends !== null && nodeSeconds() >= ends) return ENDED;
   if (Date.now() - usedAt < idleMinutes * 60_000) return null;
   return `The session was closed after ${duration(idleMinutes * 60)} of inactivity.`;
 }

@@ -24,6 +24,10 @@ export function bytesFromArray(array: Uint8Array): Bytes {
   return pieces.join("") as Bytes;
 }
 
+export function hexFromArray(array: Uint8Array): string {
+  return Array.from(array, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
 export function arrayFromBytes(bytes: Bytes): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
   for (let index = 0; index < bytes.length; index += 1) array[index] = bytes.charCodeAt(index);

@@ -1,13 +1,14 @@
 import { bytesFromBase64, textFromBytes, type Bytes } from "./bytes";
 
 /** What a link carries behind `#`, where no server sees it. */
-export type Invitation = ({ secret: string } | { days: Record<string, string> }) & {
+export interface Invitation {
   id: string;
+  secret: string;
   /** The only keys to show; null = what the key may do. */
   prefix: Bytes | null;
-  /** When the key ends, in seconds since 1970; null = never. */
-  ends: number | null;
-};
+  /** When its session ends, in seconds since 1970. */
+  ends: number;
+}
 
 /** Reads `#link=` (a read-only link) and `#key=` (from the command line); null when it is neither. */
 export function readInvitation(fragment: string): Invitation | null {
@@ -15,21 +16,14 @@ export function readInvitation(fragment: string): Invitation | null {
   if (found === null) return null;
   const fields = readObject(found[2] ?? "");
   if (fields === null) return null;
-  const { id, secret, days, prefix, ends } = fields;
-  const proof = typeof secret === "string" ? { secret } : isTexts(days) ? { days } : null;
-  if (typeof id !== "string" || proof === null) return null;
+  const { id, secret, prefix, ends } = fields;
+  if (typeof id !== "string" || typeof secret !== "string" || typeof ends !== "number") return null;
   return {
     id,
-    ...proof,
+    secret,
     prefix: found[1] === "link" && typeof prefix === "string" ? bytesFromBase64(prefix) : null,
-    ends: typeof ends === "number" ? ends : null,
+    ends,
   };
-}
-
-function isTexts(value: unknown): value is Record<string, string> {
-  return (
-    typeof value === "object" && value !== null && Object.values(value).every((it) => typeof it === "string")
-  );
 }
 
 function readObject(base64url: string): Record<string, unknown> | null {

@@ -1,14 +1,12 @@
 //! `ui`: opens the console in the browser, signed in.
 //!
-//! The page never gets the user's secret. For an administrator, the command creates a temporary
-//! access key. Other users may not create access keys, so the page gets signing keys that are
-//! derived from theirs and valid only on the days of the session.
+//! The page never gets the user's secret. It gets the credentials of a
+//! [session](crate::auth::console_session), which nodes accept until it expires or is signed out.
 //!
 //! These credentials are in the fragment of the link, which browsers do not send. The link is not
 //! passed to the browser as an argument, because every user of a machine can read those. It is
 //! written to a file that only its owner can read.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,20 +16,22 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use serde::Serialize;
 
-use crate::auth::signing_key::derive_bytes;
-use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Scope, hex};
+use crate::auth::Credentials;
+use crate::auth::console_session::ConsoleSession;
 use crate::cli::child;
 use crate::cli::failure::CommandError;
 use crate::cli::global::{GlobalOptions, duration};
 use crate::cli::http_endpoint::{HttpEndpoint, reached_through};
 use crate::cli::terminal::Terminal;
-use crate::client::{Client, Error, Failure};
-use crate::clock;
+use crate::client::Client;
 use crate::platform::private_file_options;
-use crate::types::access::{KeyLimits, ROOT};
+use crate::types::load::release;
+use crate::{clock, entropy};
 
 /// The maximum session lifetime.
 const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The first release whose nodes accept sessions.
+const SESSIONS_SINCE: (u64, u64) = (0, 8);
 /// The program that opens a file in the browser.
 const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 /// The environment variable that names the user's private directory, which the system creates at a
@@ -56,12 +56,7 @@ pub(in crate::cli) struct UiArguments {
 #[derive(Serialize)]
 struct SessionJson<'a> {
     id: &'a str,
-    /// The secret of a temporary access key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret: Option<&'a str>,
-    /// Otherwise signing keys in hexadecimal, by their day in UTC, `YYYYMMDD`.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    days: BTreeMap<String, String>,
+    secret: &'a str,
     /// The expiry, as a Unix time in seconds.
     ends: u64,
 }
@@ -78,13 +73,16 @@ pub(in crate::cli) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let UiArguments { lasts, print, http } = arguments;
-    if lasts > LIFETIME_MAX {
-        return Err(CommandError::Usage("--for must be at most 24h".to_owned()));
+    if lasts.as_secs() == 0 || lasts > LIFETIME_MAX {
+        return Err(CommandError::Usage("--for must be between 1s and 24h".to_owned()));
     }
     let client = global.one_shot_client()?.build()?;
     // A node without authentication needs no credentials.
     let fragment = match global.find_credentials()? {
-        Some(credentials) => format!("#key={}", session(&client, &credentials, lasts).await?),
+        Some(credentials) => {
+            check_accepted(&client).await?;
+            format!("#key={}", session(&credentials, lasts)?)
+        }
         None => String::new(),
     };
     let (origin, is_reachable) = locate(global, &client, &http).await?;
@@ -150,39 +148,33 @@ async fn locate(
     Ok((http.link(""), true))
 }
 
-/// Returns the encoded session for the fragment of the link.
-async fn session(
-    client: &Client,
-    credentials: &Credentials,
-    lasts: Duration,
-) -> Result<String, CommandError> {
-    let who = client.access().who_am_i().await?;
-    let now = clock::wall();
-    let ends = (now + lasts).as_secs();
-    let json = if who.roles.contains(ROOT) {
-        let limits = KeyLimits { ends_seconds: ends, is_temporary: true, ..KeyLimits::default() };
-        let key = client.access().create_key(who.user).limits(limits).await;
-        // Nobody has the secret of a key that was created nevertheless, and it expires.
-        let key = key.map_err(|error| match error {
-            Error::Unknown { reason } => Error::from(Failure::Unavailable { reason }),
-            other => other,
-        })?;
-        let id = &key.access_key_id[..];
-        let secret = Some(&key.secret_access_key[..]);
-        serde_json::to_vec(&SessionJson { id, secret, days: BTreeMap::new(), ends })
-    } else {
-        // A session lasts at most 24 hours, so it spans at most two dates.
-        let days = [now, now + lasts].map(|time| signing_key(credentials, time)).into();
-        serde_json::to_vec(&SessionJson { id: &who.access_key_id, secret: None, days, ends })
-    };
-    Ok(URL_SAFE_NO_PAD.encode(json.map_err(io::Error::other)?))
+/// Checks that a node accepts the access key, and sessions. This needs no quorum.
+async fn check_accepted(client: &Client) -> Result<(), CommandError> {
+    client.access().who_am_i().await?;
+    // An access key that only reads may not ask for the status.
+    if let Ok(status) = client.cluster().status().await
+        && release(&status) < SESSIONS_SINCE
+    {
+        return Err(CommandError::Usage(format!(
+            "the node runs {}, which does not accept these links; upgrade it, or sign in to its \
+             console with an access key",
+            status.version
+        )));
+    }
+    Ok(())
 }
 
-/// Returns the day of a time, and the key that signs the requests of that day.
-fn signing_key(credentials: &Credentials, time: Duration) -> (String, String) {
-    let scope = Scope::new(AmzDate::from_unix(time), &credentials.cluster_name, CLIENT_SERVICE);
-    let key = derive_bytes(&credentials.secret_access_key, (&scope).into());
-    (scope.day, hex::encode(&key[..]))
+/// Returns a new session, encoded for the fragment of the link.
+fn session(credentials: &Credentials, lasts: Duration) -> io::Result<String> {
+    let session = ConsoleSession {
+        access_key_id: credentials.access_key_id.clone(),
+        ends_seconds: (clock::wall() + lasts).as_secs(),
+        nonce: entropy::draw(),
+    };
+    let id = session.to_string();
+    let secret = session.secret(&credentials.secret_access_key);
+    let json = SessionJson { id: &id, secret: secret.expose(), ends: session.ends_seconds };
+    Ok(URL_SAFE_NO_PAD.encode(serde_json::to_vec(&json).map_err(io::Error::other)?))
 }
 
 /// Returns whether a browser was started. Without a desktop there is none.

@@ -35,6 +35,7 @@ mod problem;
 mod request;
 mod response;
 mod routes;
+mod sessions;
 mod state;
 mod streams;
 mod values;
@@ -56,6 +57,7 @@ use tokio_util::task::TaskTracker;
 use problem::Problem;
 use request::{Origin, Request};
 use routes::Call;
+use sessions::SessionGuard;
 use state::GatewayState;
 use streams::StreamSlots;
 use verifier::BodyLimits;
@@ -228,6 +230,10 @@ impl GatewayState {
             within: self.timeout,
         };
         let verified = self.verifier.read_and_verify(&head, &mut body, origin, &limits).await;
+        let verified = verified.and_then(|request| {
+            SessionGuard::of(self, &request).check()?;
+            Ok(request)
+        });
         let request = match verified {
             Ok(request) => request,
             Err(problem) => {
@@ -287,6 +293,7 @@ impl GatewayState {
             Call::LeaseRevoke => etcd::lease_revoke(self, request).await,
             Call::Watch => return watch::follow(self, request, headers).await,
             Call::WhoAmI => manage::whoami(self, request).await,
+            Call::SignOut => sessions::sign_out(self, request).await,
             Call::Nodes => manage::nodes(self, request).await,
             Call::Findings => manage::findings(self, request).await,
             Call::Rates => manage::rates(self, request).await,

@@ -61,6 +61,13 @@ impl Problem {
             .with(header::ALLOW, allowed)
     }
 
+    /// The console session that signed the request has expired or was signed out.
+    pub(super) fn session_ended() -> Self {
+        let message =
+            "this session has expired or was signed out; sign in again, or get a new link";
+        Self::new(StatusCode::FORBIDDEN, "SessionEnded", message)
+    }
+
     /// The key does not exist.
     pub(super) fn no_such_key() -> Self {
         Self::new(StatusCode::NOT_FOUND, "NoSuchKey", "the key does not exist")

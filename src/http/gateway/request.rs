@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::preconditions::Preconditions;
+use crate::auth::console_session::ConsoleSession;
 use crate::auth::{Target, Verified};
 use crate::budget::Reservation;
 use crate::service::{Caller, UserAgent};
@@ -74,6 +75,14 @@ impl Request {
     /// Returns the caller.
     pub(super) fn caller(&self) -> Caller {
         self.caller.clone()
+    }
+
+    /// Returns the console session that signed it, if one did.
+    pub(super) fn session(&self) -> Option<ConsoleSession> {
+        match &self.content {
+            Content::Verified(verified) => ConsoleSession::parse(verified.by().access_key_id()),
+            Content::Open { .. } => None,
+        }
     }
 
     /// Records that the response is that of an earlier attempt.

@@ -18,6 +18,7 @@ use super::forwarded;
 use super::preconditions::{self, Preconditions};
 use super::problem::Problem;
 use super::request::{Origin, Request};
+use super::sessions::WithSessions;
 use crate::actors::Keyring;
 use crate::auth::canonical::Header;
 use crate::auth::verify::check_head;
@@ -105,7 +106,8 @@ impl Verifier {
         let checked = {
             let headers = header_lines(&head.headers);
             let request = RequestHead { method: head.method.as_str(), target, headers: &headers };
-            check_head(&keyring.active_keys(), keyring.cache(), &self.rules, &request, now())?
+            let keys = WithSessions(keyring.active_keys());
+            check_head(&keys, keyring.cache(), &self.rules, &request, now())?
         };
         let preconditions = Preconditions::read(&head.headers)?;
         // If the signature needs the hash of the received body, the request is unauthenticated

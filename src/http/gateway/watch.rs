@@ -23,6 +23,7 @@ use serde::Serialize;
 use super::etcd::{EventJson, Number};
 use super::problem::Problem;
 use super::request::Request;
+use super::sessions::SessionGuard;
 use super::state::GatewayState;
 use super::streams::StreamSlot;
 use super::values::{flag, number};
@@ -120,7 +121,8 @@ pub(super) async fn follow(
         return Err(reason.clone().into());
     }
     let memory = gateway.memory.clone();
-    let stream = Stream { watcher, format, memory, sent_revision, _slot: slot };
+    let session = SessionGuard::of(gateway, request);
+    let stream = Stream { watcher, session, format, memory, sent_revision, _slot: slot };
     let stream = unfold(Some((stream, Some(first))), |state| async {
         let (mut stream, first) = state?;
         let (chunk, has_more) = stream.chunk(first).await;
@@ -140,6 +142,7 @@ pub(super) async fn follow(
 /// The state of a streaming response.
 struct Stream {
     watcher: Watcher,
+    session: SessionGuard,
     format: Format,
     memory: Budget,
     /// The revision up to which every event was sent.
@@ -148,15 +151,25 @@ struct Stream {
 }
 
 impl Stream {
+    /// Waits for updates. None is sent once the session has ended.
+    async fn next(&self) -> Result<WatchResponse, Problem> {
+        let response = tokio::select! {
+            response = self.watcher.next(PROGRESS_INTERVAL, CHUNK_BYTES) => response?,
+            problem = self.session.ended() => return Err(problem),
+        };
+        self.session.check()?;
+        Ok(response)
+    }
+
     /// Returns the next chunk of the response, and whether more will follow.
     async fn chunk(&mut self, first: Option<WatchResponse>) -> (String, bool) {
         let response = match first {
             Some(first) => Ok(first),
-            None => self.watcher.next(PROGRESS_INTERVAL, CHUNK_BYTES).await,
+            None => self.next().await,
         };
         let response = match response {
             Ok(response) => response,
-            Err(error) => return (self.format.problem(&error.into()), false),
+            Err(problem) => return (self.format.problem(&problem), false),
         };
         let mut chunk = String::new();
         for update in response.updates {

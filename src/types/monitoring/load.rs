@@ -121,7 +121,7 @@ pub fn knows_load_details(status: &NodeStatus) -> bool {
 }
 
 /// Returns the major and the minor version of a node.
-pub(in crate::types) fn release(status: &NodeStatus) -> (u64, u64) {
+pub(crate) fn release(status: &NodeStatus) -> (u64, u64) {
     let mut numbers = status.version.split('.').map(|number| number.parse::<u64>().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }

@@ -5,7 +5,8 @@ import { readFileSync } from "node:fs";
 import { request } from "node:http";
 import { connect, createServer } from "node:net";
 
-import { go, signIn } from "../browser.js";
+import { go, signIn, until } from "../browser.js";
+import { post, sessionOf } from "../traffic.js";
 
 export async function walk(place) {
   const { nodes, browser, address, check } = place;
@@ -31,6 +32,22 @@ export async function walk(place) {
       await reloads(await browser.page(link), "ann");
     },
   );
+  await check("every member refuses a link that was signed out", async () => {
+    await endsEverywhere(place, await ui());
+    // Signing out is a write, but not one that read-only mode refuses.
+    const link = await ui("--credentials", await nodes.credentialsOf("ann"));
+    await nodes.command("read-only", "on");
+    await endsEverywhere(place, link);
+    await nodes.command("read-only", "off");
+  });
+  await check("a restricted user's link expires on the node", async () => {
+    const file = await nodes.credentialsOf("ann");
+    const link = await ui("--credentials", file, "--for", "1s");
+    await until(async () => (await readWith(link, address)) === 403);
+    const page = await browser.page(link);
+    await page.getByText("This session has expired").waitFor();
+    await page.context().close();
+  });
   await check(
     "a typed secret outlasts a reload without being stored",
     async () => {
@@ -77,6 +94,21 @@ export async function walk(place) {
   );
 }
 
+function readWith(link, page) {
+  const client = { page, key: sessionOf(link), agent: "test" };
+  return post(client, "/v1/kv/range", { key: btoa("config/web/motd") });
+}
+
+async function endsEverywhere({ nodes, browser }, link) {
+  equal(await readWith(link, nodes.pages.b), 200);
+  const page = await browser.page(link);
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByText("You have signed out.", { exact: true }).waitFor();
+  await page.context().close();
+  for (const member of Object.values(nodes.pages))
+    await until(async () => (await readWith(link, member)) === 403);
+}
+
 /** Reloads a page that is signed in, signs out, and reloads again. */
 async function reloads(page, user) {
   await page.getByRole("navigation", { name: "Pages" }).waitFor();
@@ -87,6 +119,7 @@ async function reloads(page, user) {
     .waitFor();
   await page.getByRole("banner").getByText(user, { exact: true }).waitFor();
   await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByText("You have signed out.").waitFor();
   await page.reload();
   await page.getByLabel("Access key ID").waitFor();
   await page.context().close();

@@ -48,7 +48,7 @@ export async function walk({ nodes, browser, address, check }) {
   await small.context().close();
   await check("the keyboard is enough", () => types(nodes, browser, address));
   await check("a key from the command line opens the page, until it ends", () =>
-    ends(nodes, browser, address),
+    ends(nodes, browser),
   );
   await check("a page that nobody uses signs out", () =>
     idles(nodes, browser, address),
@@ -112,17 +112,15 @@ async function idles(nodes, browser, address) {
   await page.context().close();
 }
 
-async function ends(nodes, browser, address) {
-  const key = { ...nodes.rootKey, ends: Math.floor(Date.now() / 1_000) + 300 };
-  const page = await browser.page(
-    `${address}#key=${Buffer.from(JSON.stringify(key)).toString("base64url")}`,
-  );
+async function ends(nodes, browser) {
+  const link = await nodes.command("ui", "--print", "--for", "10m");
+  const page = await browser.page(link.trim());
   await page.getByRole("heading", { name: "Nodes" }).waitFor();
-  await page.getByText(/^expires in 4 minutes/).waitFor();
+  await page.getByText(/^expires in \d minutes/).waitFor();
   if (page.url().includes("key="))
     throw new Error("the secret is in the address");
   await page.clock.install();
-  await page.clock.fastForward("05:01");
+  await page.clock.fastForward("10:01");
   await page.getByText("The session has expired").waitFor();
   await page.context().close();
 }

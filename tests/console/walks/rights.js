@@ -99,5 +99,10 @@ async function shares(browser, page) {
   if ((await guest.getByRole("navigation", { name: "Pages" }).count()) > 0)
     throw new Error("other pages are offered");
   await isAccessible(guest);
+  guest.once("dialog", (question) => question.accept());
+  await guest.getByRole("button", { name: "Sign out" }).click();
+  await guest.getByText("You have signed out.", { exact: true }).waitFor();
+  await guest.goto(link.trim());
+  await guest.getByText("This session has expired or was signed out").waitFor();
   await guest.context().close();
 }

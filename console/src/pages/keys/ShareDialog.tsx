@@ -1,7 +1,9 @@
 import { useState } from "preact/hooks";
 
 import { createAccessKey } from "../../api/access";
+import { deriveSession } from "../../api/signer";
 import { useAction, useSession } from "../../app/hooks";
+import { nodeSeconds } from "../../app/session";
 import { base64FromBytes, bytesFromText, readable, textFromBytes } from "../../model/bytes";
 import { writeLink } from "../../model/fragment";
 import { keysWithPrefix } from "../../model/ranges";
@@ -32,18 +34,14 @@ export function ShareDialog({ place, onClose }: ShareDialogProps) {
   const action = useAction();
   const make = async () => {
     const bytes = bytesFromText(prefix);
-    const ends = Math.floor(Date.now() / 1_000) + Number(seconds);
+    const ends = nodeSeconds() + Number(seconds);
     const key = await createAccessKey(connection, {
       user: who?.user ?? "root",
       endsInSeconds: Number(seconds),
       onlyReads: keysWithPrefix(bytes),
     });
-    const fields = {
-      id: key.access_key_id,
-      secret: key.secret_access_key,
-      prefix: base64FromBytes(bytes),
-      ends,
-    };
+    const shared = await deriveSession({ id: key.access_key_id, secret: key.secret_access_key }, ends);
+    const fields = { ...shared, prefix: base64FromBytes(bytes), ends };
     setMade({ link: writeLink(`${location.origin}${location.pathname}`, fields), ends });
   };
   if (made !== null) {

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 
 import { useAction } from "../../app/hooks";
-import { farewell, signIn, type Cluster } from "../../app/session";
+import { farewell, signInWithKey, type Cluster } from "../../app/session";
 import { Logo } from "../../app/Shell";
 import { Check, TextField } from "../../parts/fields";
 import { ErrorNotice } from "../../parts/notices";
@@ -19,8 +19,8 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
   const action = useAction();
   const submit = (event: Event) => {
     event.preventDefault();
-    const entry = { id: id.trim(), secret: secret.trim(), ends: null, prefix: null };
-    void action.run(() => signIn(cluster, entry, isKept));
+    const key = { id: id.trim(), secret: secret.trim() };
+    void action.run(() => signInWithKey(cluster, key, isKept));
   };
   return (
     <main class="sign-in">
@@ -49,7 +49,7 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
           isMono
           isRequired
           autoComplete="current-password"
-          hint="It stays in this browser, which signs every request with it."
+          hint="It is neither sent nor stored. The page derives a session from it."
         />
         <Check label="Stay signed in when this tab is reloaded" isChecked={isKept} onChange={setKept} />
         <ErrorNotice error={action.error ?? refusal} />
