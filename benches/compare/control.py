@@ -101,10 +101,10 @@ class Watches:
     """A context in which there is a watch of each of the first `count` keys. One put a second keeps
     the load generator busy."""
 
-    def __init__(self, cluster, count, options=()):
+    def __init__(self, cluster, count):
         self.holder = start_load(cluster, "watch", texts([
             "--watches", count, "--key-space", count, "--clients", 1, "--rate", 1,
-            "--seconds", 3_600, *options]))
+            "--seconds", 3_600]))
 
     def __enter__(self):
         try:

@@ -65,7 +65,6 @@ const USAGE: &str = "usage: torture list
        torture small-disks [--mib N]   overwrites on disks of 1 GiB
        torture soak --count N          memory, disk and descriptors must level off within N rounds
        torture sessions|sessions-client [options]
-       torture etcd                    distances and outages for etcd (ETCD_BIN: its folder)
 options: --seed N  --seconds N  --count N  --bin PATH  --load PERCENT  --fault NAME
          --workload all|register|set|bank|skew|lease|lock  --mutate  --keep  --trace
          --plant stale|resend|split|unguarded|rollback|no-sync";

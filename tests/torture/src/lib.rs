@@ -9,7 +9,7 @@
 //! - `run`: one run from start to verdict; `mix`: many in turn
 //! - `lasting`: faults that never heal; `small_disks`, `soak`: long runs; `etcd`: their gRPC client
 //! - `planted`: detection of planted bugs; `replicated_clock`: checks the rate of replicated time
-//! - `sessions`: deduplication of retries; `etcd_baseline`: latency and outage figures for etcd
+//! - `sessions`: deduplication of retries
 //!
 //! `tests/simulation` uses the clients and the checks too.
 //!
@@ -20,7 +20,6 @@ pub mod check;
 pub mod cluster;
 pub mod endpoints;
 pub mod etcd;
-pub mod etcd_baseline;
 pub mod flips;
 pub mod history;
 pub mod lasting;

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use chainfire_torture::arguments::Arguments;
 use chainfire_torture::nemesis::{self, Nemesis};
-use chainfire_torture::{
-    etcd_baseline, flips, lasting, mix, planted, run, sessions, small_disks, soak, system,
-};
+use chainfire_torture::{flips, lasting, mix, planted, run, sessions, small_disks, soak, system};
 
 /// The exit code if a check failed.
 const FINDINGS: u8 = 1;
@@ -49,7 +47,6 @@ fn command(arguments: &Arguments) -> Result<bool, String> {
         "lasting" => in_runtime(lasting::run_one(arguments)),
         "small-disks" => in_runtime(small_disks::run(arguments)),
         "soak" => in_runtime(soak::run(arguments)),
-        "etcd" => etcd_baseline::run(),
         "sessions" => in_runtime(sessions::through_protocol(arguments)),
         "sessions-client" => in_runtime(sessions::through_client(arguments)),
         name => {
