@@ -4,6 +4,8 @@
 //! transfers only to a voter that has applied or written what it has not, so nothing changes if all
 //! disks are slow. It cannot distinguish its own slow link from slow links at all other members, so
 //! transfers for that reason are rate-limited.
+//!
+//! A stalled leader gets at least as much time as the configuration gives a silent one.
 
 use std::time::Duration;
 
@@ -106,6 +108,9 @@ impl RaftMembers {
         let mut to_write = AwaitedEntry::default();
         let me = self.engine.node().node_id;
         let mut link = SlowLink::default();
+        let lease = Duration::from_millis(self.engine.raft().config().election_timeout_max);
+        let stall_max = STALL_MAX.max(lease);
+        let write_max = WRITE_MAX.max(lease);
         loop {
             sleep(CHECK_INTERVAL).await;
             let committed = self.engine.log().committed_index();
@@ -117,8 +122,8 @@ impl RaftMembers {
             to_apply.check(is_applied, committed);
             let is_written = !view.is_leader || written.copied().unwrap_or(0) >= to_write.index;
             to_write.check(is_written, view.last_log_index);
-            let unwritten = (to_write.waited >= WRITE_MAX).then_some(to_write.index);
-            let is_stalled = (to_apply.waited >= STALL_MAX || unwritten.is_some())
+            let unwritten = (to_write.waited >= write_max).then_some(to_write.index);
+            let is_stalled = (to_apply.waited >= stall_max || unwritten.is_some())
                 && !planted(Fault::HungLeaderStays);
             // A stalled member cannot remove history, so its size says nothing about the others.
             let (candidates, needed_bytes) =
