@@ -61,6 +61,7 @@ pub(super) struct GlobalOptions {
         long,
         global = true,
         alias = "command-timeout",
+        env = "CHAINFIRE_TIMEOUT",
         default_value = "10s",
         value_name = "TIME",
         value_parser = duration
