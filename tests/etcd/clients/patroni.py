@@ -9,7 +9,7 @@ from collections import Counter
 from tests.etcd.lib.canon import Canon, args
 from tests.harness.checks import CheckError
 from tests.harness.ports import Port
-from tests.harness.waiting import wait_for
+from tests.harness.waiting import TIMEOUT_S, wait_for
 
 C = Canon()
 HOST, PORT, USER, PW = args()
@@ -99,7 +99,7 @@ postgresql:
 
 
 def gw(path, body):
-    c = http.client.HTTPConnection(HOST, PORT, timeout=10)
+    c = http.client.HTTPConnection(HOST, PORT, timeout=TIMEOUT_S)
     h = {}
     if USER:
         c.request("POST", "/v3/auth/authenticate", json.dumps({"name": USER, "password": PW})); h["Authorization"] = json.loads(c.getresponse().read())["token"]
@@ -147,7 +147,7 @@ try:
     one.sql("create table t(x int)"); one.sql("insert into t values (1)")
     wait("the row is on two", lambda: two.sql("select x from t") == "1")
     wait("two says that it is running", lambda: two.role() == "replica running"); time.sleep(3)
-    c = http.client.HTTPConnection("127.0.0.1", one.rest, timeout=20)
+    c = http.client.HTTPConnection("127.0.0.1", one.rest, timeout=TIMEOUT_S)
     c.request("PATCH", "/config", json.dumps({"postgresql": {"parameters": {"work_mem": "5MB"}}})); c.getresponse().read()
     wait("a change of configuration reaches both", lambda: one.sql("show work_mem") == "5MB" and two.sql("show work_mem") == "5MB")
     failures = STORE_TRACEBACK + "|watchprefix failed|KVCache.run"
