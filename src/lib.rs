@@ -71,7 +71,7 @@
 //! layer 1   access, machine, auth, consensus, config, diagnosis, telemetry, net, json
 //!                              authorization; the pure state machine; signatures; the rules of health;
 //!                              sockets and TLS
-//! layer 0   types, advice, clock, entropy, sha256, sync, runtime, failpoint, input, bounded, budget, wait, platform
+//! layer 0   types, advice, clock, entropy, sha256, sync, runtime, failpoint, input, bounded, budget, wait, ports, platform
 //!                              plain data; the only access to clocks, randomness, SHA-256, locks and
 //!                              new tasks; fault injection and waiting for tests
 //! beside    client             imports only layer 0, auth, net, rpc::api and rpc::transport
@@ -146,6 +146,8 @@ pub mod machine;
 #[doc(hidden)]
 pub mod net;
 mod platform;
+#[doc(hidden)]
+pub mod ports;
 #[doc(hidden)]
 pub mod rpc;
 #[cfg(feature = "server")]

@@ -98,6 +98,23 @@ pub fn wait_for<A: Attempt>(what: &str, mut attempt: impl FnMut() -> A) -> A::Va
     panic!("timed out waiting: {what}{failure}");
 }
 
+/// Lets the paused clock of a test advance by a millisecond at a time, whenever its tasks are idle.
+///
+/// This is for tests of short timeouts whose sockets all belong to one runtime. A clock that is only
+/// paused jumps to the next timeout while a response is in a socket. A real clock also counts the
+/// time in which the test did not run.
+#[expect(clippy::disallowed_methods, reason = "the task ends with the test's runtime")]
+pub fn pace_clock() {
+    const STEP: Duration = Duration::from_millis(1);
+    tokio::spawn(async {
+        loop {
+            sleep(STEP).await;
+            // The kernel gets this long to deliver what was sent.
+            thread::sleep(STEP);
+        }
+    });
+}
+
 fn describe(error: Option<impl Debug>) -> String {
     error.map(|error| format!("; the last error was {error:?}")).unwrap_or_default()
 }

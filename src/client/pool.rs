@@ -374,11 +374,10 @@ mod tests {
         assert_eq!(pool.fail_over(2), 0);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_unreachable_endpoint_is_not_tried_again_at_once() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
-        drop(listener);
+        crate::wait::pace_clock();
+        let address = crate::ports::free_address().to_string();
         let pool = Arc::new(Pool::new(vec![address], 1, ConnectOptions::default()));
         let first = pool.connection(0).await.expect_err("nobody listens");
         let failures = pool.endpoints[0].slots[0].opening().failures;

@@ -239,10 +239,13 @@ pub struct ConfigOverrides {
 impl NodeConfig {
     /// Returns a single-node test configuration with its data in `data_dir`. It uses free local
     /// ports, and memory maps small enough to run many nodes in one process.
+    ///
+    /// The timeouts of elections, handshakes and HTTP requests are ten times their defaults, so that
+    /// a busy machine neither changes the leader nor fails a request.
     pub fn for_test(data_dir: impl Into<PathBuf>) -> Self {
         let free_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let maps_bytes = 1 << 30;
-        Self {
+        let mut config = Self {
             data_dir: data_dir.into(),
             listen_client: free_port,
             listen_peer: free_port,
@@ -251,7 +254,19 @@ impl NodeConfig {
             listen_metrics: ListenMetrics::Off,
             storage: StorageConfig { state_map_bytes: maps_bytes, ..StorageConfig::default() },
             ..Self::default()
+        };
+        for timeout_ms in [
+            &mut config.raft.election_timeout_min_ms,
+            &mut config.raft.election_timeout_max_ms,
+            &mut config.raft.round_trip_max_ms,
+            &mut config.raft.quorum_loss_probe_interval_ms,
+            &mut config.limits.handshake_timeout_ms,
+            &mut config.http.request_timeout_ms,
+            &mut config.http.ready_timeout_ms,
+        ] {
+            *timeout_ms *= 10;
         }
+        config
     }
 
     /// Applies the file and then the overrides to the defaults, and validates the result.

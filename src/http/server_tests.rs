@@ -96,8 +96,9 @@ async fn partial_requests_block_neither_other_clients_nor_shutdown() {
     stopped.await.expect("unauthenticated connections do not delay the stop");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idle_connection_is_closed() {
+    crate::wait::pace_clock();
     let config = HttpConfig { idle_timeout_ms: 50, ..HttpConfig::default() };
     let (server, _) = serve(config.clone(), always_ready(&config)).await;
     for sent in [&b""[..], b"GET /metrics HTTP/1.1\r\n"] {

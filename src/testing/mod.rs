@@ -17,9 +17,11 @@ use futures_util::future::{OptionFuture, join_all};
 use tempfile::TempDir;
 
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
-use crate::client::{self, Client};
+use crate::client::{self, Client, ClientBuilder};
 use crate::config::NodeConfig;
 use crate::node::{ExitReason, Node, StartError};
+use crate::ports::free_address;
+use crate::wait::WAIT_MAX;
 
 /// Why a test cluster or one of its nodes did not start.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +39,7 @@ pub enum ClusterError {
 }
 
 /// A test cluster of voters on free loopback ports, with authentication enabled and its data in a
-/// temporary directory.
+/// temporary directory. Its nodes have the long timeouts of [`NodeConfig::for_test`].
 ///
 /// Dropping it stops the nodes in the background and removes the directory. Use
 /// [`shutdown`](Self::shutdown) for a graceful shutdown.
@@ -68,6 +70,9 @@ impl Cluster {
             let name = format!("n{index}");
             let mut config = NodeConfig::for_test(cluster.directory.path().join(&name));
             config.name = name;
+            config.listen_client = free_address();
+            config.listen_peer = free_address();
+            config.listen_http = free_address();
             if let Some(Member { config: first, .. }) = cluster.members.first() {
                 config.join = vec![first.listen_client.to_string()];
                 if !first.auth.insecure_no_auth {
@@ -92,15 +97,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Connects a client to all nodes, as the user root.
+    /// Connects a client to all nodes, as the user root. Its requests time out after two minutes.
     pub async fn client(&self) -> Result<Client, client::Error> {
         let running = self.members.iter().find_map(|member| member.node.as_ref());
         let endpoints = self.members.iter().map(|member| member.config.listen_client.to_string());
-        running
-            .map_or_else(Client::builder, Node::client_builder)
-            .endpoints(endpoints)
-            .connect()
-            .await
+        let builder = running.map_or_else(Client::builder, Node::client_builder);
+        patient(builder).endpoints(endpoints).connect().await
     }
 
     /// Returns a node, or `None` if it is stopped or `index` is out of range.
@@ -136,6 +138,12 @@ impl Cluster {
         join_all(self.members.into_iter().filter_map(|member| member.node).map(Node::shutdown))
             .await;
     }
+}
+
+/// Makes a client wait as long as a test does, and resend no request for being slow.
+#[doc(hidden)]
+pub fn patient(builder: ClientBuilder) -> ClientBuilder {
+    builder.timeout(WAIT_MAX).attempt_timeout(WAIT_MAX).connect_timeout(WAIT_MAX)
 }
 
 #[cfg(test)]

@@ -9,10 +9,11 @@ use futures_util::future::select_all;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 
-use super::{Cluster, ClusterError};
+use super::{Cluster, ClusterError, patient};
 use crate::client::{Error, Failure};
 use crate::config::{NodeConfig, OptionalListener, TlsSection};
 use crate::node::{ExitReason, Node};
+use crate::ports::free_addresses;
 use crate::runtime::{PANIC_AT_START, TaskKind, TaskTree};
 use crate::storage::DataDir;
 use crate::types::{Distrust, KeyRange, OperationError};
@@ -52,10 +53,7 @@ fn trees(cluster: &Cluster) -> Vec<TaskTree> {
 
 /// Runs a workload that needs every actor.
 async fn use_everything(cluster: &Cluster, directory: &Path) {
-    // Several clusters share one runtime, so a write can outlast the default timeout.
-    let endpoints = cluster.members.iter().map(|member| member.config.listen_client.to_string());
-    let builder = cluster.node(0).unwrap().client_builder().endpoints(endpoints);
-    let client = builder.timeout(WAIT_MAX).connect().await.unwrap();
+    let client = cluster.client().await.unwrap();
     let mut watch = client.watch(KeyRange::single("leased")).await.unwrap();
     eventually("a put with a lease", async || {
         let ttl = Duration::from_secs(3);
@@ -173,15 +171,15 @@ async fn after_a_panic_of_any_task_its_work_resumes_or_the_node_ends() {
 async fn a_dropped_node_stops_and_frees_its_directory_and_ports() {
     let directory = tempfile::tempdir().unwrap();
     let mut config = NodeConfig::for_test(directory.path());
+    [config.listen_client, config.listen_peer, config.listen_http] = free_addresses();
     let node = Node::start(config.clone()).await.unwrap();
     node.ready().await.unwrap();
-    node.client().await.unwrap().put("key", "value").await.unwrap();
-    node.endpoints.keep_ports(&mut config);
+    patient(node.client_builder()).connect().await.unwrap().put("key", "value").await.unwrap();
     drop(node);
     eventually("the release", async || (!DataDir::is_in_use(directory.path())).then_some(())).await;
     let node = Node::start(config).await.unwrap();
     node.ready().await.unwrap();
-    let pair = node.client().await.unwrap().get("key").await.unwrap();
+    let pair = patient(node.client_builder()).connect().await.unwrap().get("key").await.unwrap();
     assert_eq!(pair.unwrap().value, "value");
     node.shutdown().await;
 }
@@ -196,7 +194,7 @@ async fn an_embedded_node_repairs_itself_and_serves_at_the_same_address() {
     let healed = "chainfire_heals_total{outcome=\"healed\"} 1";
     eventually("the repair", async || node.metrics().render().contains(healed).then_some(())).await;
     timeout(WAIT_MAX, node.ready()).await.unwrap().unwrap();
-    let client = node.client().await.unwrap();
+    let client = patient(node.client_builder()).connect().await.unwrap();
     cluster.stop(0).await;
     assert_eq!(client.get("key").await.unwrap().unwrap().value, "value");
     cluster.restart(0).await.unwrap();

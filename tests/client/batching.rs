@@ -1,6 +1,6 @@
 //! Batching of concurrent requests.
 
-use std::time::Duration;
+use chainfire::wait::soon;
 
 use chainfire::client::{Error, Failure};
 use chainfire::types::OperationError;
@@ -77,16 +77,14 @@ async fn dropping_a_request_does_not_cancel_the_rest_of_its_batch() {
     assert!(puts.iter_mut().all(|put| put.now_or_never().is_none()));
     let others = puts.split_off(2);
     drop(puts);
-    let others = tokio::time::timeout(Duration::from_secs(20), join_all(others)).await;
-    assert!(others.unwrap().iter().all(Result::is_ok));
+    assert!(soon(join_all(others)).await.iter().all(Result::is_ok));
 }
 
 #[tokio::test]
 async fn a_runtime_that_shuts_down_blocks_no_request_of_another_runtime() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
-    let client =
-        client_of(&[&node]).attempt_timeout(Duration::from_secs(20)).connect().await.unwrap();
+    let client = client_of(&[&node]).connect().await.unwrap();
     let elsewhere = client.clone();
     let other = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

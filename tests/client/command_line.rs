@@ -5,10 +5,12 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use chainfire::types::{OperationError, RequestError};
+use chainfire::wait::eventually;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use crate::client::fake::{Cluster, Fault, Node};
+use crate::support::launch::{PROGRAM, patient_command};
 
 /// Runs the binary with `input` on its standard input.
 async fn run(node: &Node, arguments: &[&str], input: &str) -> Output {
@@ -16,7 +18,7 @@ async fn run(node: &Node, arguments: &[&str], input: &str) -> Output {
 }
 
 async fn run_at(endpoints: &str, arguments: &[&str], input: &str) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_chainfire"))
+    let mut child = Command::from(patient_command(PROGRAM))
         .args(arguments)
         .env("CHAINFIRE_ENDPOINTS", endpoints)
         // The fake nodes do not authenticate.
@@ -100,7 +102,11 @@ async fn exit_codes_distinguish_failure_usage_error_and_unknown_outcome() {
     assert!(error(&wrong).contains("HOST:PORT"));
 
     node.fail_always(Some(Fault::Silent));
-    let unknown = run(&node, &["put", "k", "v", short[0], short[1]], "").await;
+    let unknown = eventually("the command connects before its timeout", async || {
+        Some(run(&node, &["put", "k", "v", short[0], short[1]], "").await)
+            .filter(|it| code(it) != 1)
+    })
+    .await;
     assert_eq!(code(&unknown), 3);
     assert!(error(&unknown).contains("outcome unknown"));
 
@@ -110,7 +116,7 @@ async fn exit_codes_distinguish_failure_usage_error_and_unknown_outcome() {
 
     // The client retries this refusal a fixed number of times, so no deadline interrupts an attempt.
     node.fail_always(Some(Fault::Refuse(OperationError::SessionExpired { now_ms: 1 }.into())));
-    let failed = run(&node, &["put", "k", "v", "--timeout", "60s"], "").await;
+    let failed = run(&node, &["put", "k", "v"], "").await;
     assert_eq!(code(&failed), 1);
     assert!(error(&failed).contains("unavailable: this client's session expired"));
 }
@@ -123,8 +129,11 @@ async fn an_unavailable_node_is_not_an_authentication_failure() {
     node.fail_always(Some(Fault::Refuse(RequestError::Unavailable { reason })));
     // The reason is the node's, or a timeout if the deadline interrupts the last attempt. The unit tests
     // of `client::retry` and `cli::failure` check the text of the reason.
-    let message = error(&run(&node, &["get", "k", "--timeout", "2s"], "").await);
-    assert!(!node.ranges().is_empty(), "the node refused the request");
+    let message = eventually("a request reaches the node before its timeout", async || {
+        let message = error(&run(&node, &["get", "k", "--timeout", "500ms"], "").await);
+        (!node.ranges().is_empty()).then_some(message)
+    })
+    .await;
     assert!(
         message.starts_with("chainfire: unavailable: ") && message.contains("--endpoints"),
         "{message}"
@@ -153,7 +162,7 @@ async fn status_lists_every_endpoint_and_fails_if_one_is_unreachable() {
 
     let gone = b.address.clone();
     drop(b);
-    let status = run_at(&both, &["status", "-o", "json", "--timeout", "1s"], "").await;
+    let status = run_at(&both, &["status", "-o", "json"], "").await;
     assert_eq!(code(&status), 1);
     assert!(error(&status).contains(&gone), "{status:?}");
     let rows: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use chainfire::client::Client;
-use chainfire::clock;
+use chainfire::testing::patient;
+use chainfire::wait::{pace_clock, soon};
+use tokio::time::Instant;
 
 use crate::client::fake::{Cluster, Fault, Node};
 use crate::client::{client_of, no_leader};
@@ -23,8 +25,9 @@ async fn a_closed_connection_is_reopened() {
     assert_eq!(cluster.applied().len(), 6);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unresponsive_node_is_avoided_and_later_retried_on_a_new_connection() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let a = Node::start(1, &cluster).await;
     let b = Node::start(2, &cluster).await;
@@ -43,8 +46,9 @@ async fn an_unresponsive_node_is_avoided_and_later_retried_on_a_new_connection()
     assert_eq!(a.writes().len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_finds_the_leader_among_its_endpoints() {
+    pace_clock();
     let cluster = Cluster::new(3);
     let a = Node::start(1, &cluster).await;
     let b = Node::start(2, &cluster).await;
@@ -82,14 +86,15 @@ async fn a_client_follows_the_leader_automatically() {
             client.put("k", "v").await.unwrap();
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), moved).await.expect("it moves to the leader");
+    soon(moved).await;
     drop(client);
     b.wait_until(|b| b.connections() == 0).await;
     a.wait_until(|a| a.connections() == 0).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_is_never_retried_at_another_cluster() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let foreign = Cluster::foreign();
     let ours = Node::start(1, &cluster).await;
@@ -110,7 +115,7 @@ async fn connecting_needs_one_endpoint_that_works() {
     let address = dead.address.clone();
     drop(dead);
     let endpoints = [address.clone(), node.address.clone()];
-    let client = Client::builder().endpoints(endpoints).connect().await.unwrap();
+    let client = patient(Client::builder()).endpoints(endpoints).connect().await.unwrap();
     assert_eq!(client.endpoint(), node.address);
     let error = Client::builder().endpoints([address.clone()]).connect().await.unwrap_err();
     assert!(error.to_string().contains(&address), "{error}");
@@ -121,7 +126,7 @@ async fn each_endpoint_reports_its_status() {
     let cluster = Cluster::new(2);
     let a = Node::start(1, &cluster).await;
     let b = Node::start(2, &cluster).await;
-    let client = client_of(&[&a, &b]).timeout(Duration::from_secs(1)).build().unwrap();
+    let client = client_of(&[&a, &b]).build().unwrap();
     let address = a.address.clone();
     drop(a);
     let each = client.cluster().status_of_each().await;
@@ -130,14 +135,15 @@ async fn each_endpoint_reports_its_status() {
     assert_eq!(each[1].1.as_ref().unwrap().node_id, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connecting_to_unresponsive_nodes_times_out() {
+    pace_clock();
     // These listeners accept connections but never respond to the handshake.
     let silent: Vec<_> =
         (0..40).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let endpoints = silent.iter().map(|listener| listener.local_addr().unwrap().to_string());
     let builder = Client::builder().endpoints(endpoints).timeout(Duration::from_millis(200));
-    let started = clock::monotonic();
+    let started = Instant::now();
     builder.connect().await.unwrap_err();
     // A timeout for each endpoint would add up to 8 s.
     assert!(started.elapsed() < Duration::from_secs(2), "one timeout covers all endpoints");

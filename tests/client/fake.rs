@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
+use chainfire::ports::free_address;
 use chainfire::rpc::api::{StoreRequest, StoreResponse, WriteRequest};
 use chainfire::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use chainfire::rpc::transport::{
@@ -17,7 +17,7 @@ use chainfire::types::{
     OperationResponse, PutResponse, RangeRequest, RangeResponse, RequestError, RequestId, SpaceUse,
     StartClaim, TxnResponse,
 };
-use chainfire::wait::eventually;
+use chainfire::wait::{WAIT_MAX, eventually};
 use futures_util::StreamExt;
 use tarpc::ServerError;
 use tarpc::server::{BaseChannel, Channel};
@@ -200,11 +200,7 @@ impl Drop for Node {
 
 impl Node {
     pub(crate) async fn start(id: u64, cluster: &Arc<Cluster>) -> Self {
-        Self::start_at(id, cluster, "127.0.0.1:0").await
-    }
-
-    pub(crate) async fn start_at(id: u64, cluster: &Arc<Cluster>, address: &str) -> Self {
-        let listener = TcpListener::bind(address).await.unwrap();
+        let listener = TcpListener::bind(free_address()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let inner = Arc::new(Inner {
             id,
@@ -283,8 +279,7 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
         incarnation: 1,
         claim: StartClaim::NONE,
     };
-    let wait = Duration::from_secs(5);
-    if accept(&mut stream, identity, None, wait, |_: &Hello| Ok(())).await.is_err() {
+    if accept(&mut stream, identity, None, WAIT_MAX, |_: &Hello| Ok(())).await.is_err() {
         return;
     }
     stream.set_nodelay(true).unwrap();

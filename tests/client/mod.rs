@@ -10,16 +10,17 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chainfire::client::{Client, ClientBuilder, Error, Failure};
-use chainfire::clock;
+use chainfire::testing::patient;
 use chainfire::types::{OperationError, RequestError, RequestId};
+use chainfire::wait::pace_clock;
 use fake::{Cluster, Fault, Node};
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 fn client_of(nodes: &[&Node]) -> ClientBuilder {
-    Client::builder()
+    patient(Client::builder())
         .endpoints(nodes.iter().map(|node| node.address.clone()))
         .follow_leader(false)
-        .timeout(Duration::from_secs(20))
 }
 
 fn no_leader() -> Fault {
@@ -30,8 +31,9 @@ fn overloaded(retry_after_ms: u64) -> Fault {
     Fault::Refuse(RequestError::Overloaded { retry_after_ms })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_whose_response_was_lost_is_retried_with_its_id_and_applied_once() {
+    pace_clock();
     for fault in [Fault::DisconnectAfter, Fault::UnknownAfter, Fault::SilentAfter] {
         let cluster = Cluster::new(1);
         let a = Node::start(1, &cluster).await;
@@ -47,13 +49,14 @@ async fn a_write_whose_response_was_lost_is_retried_with_its_id_and_applied_once
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_never_reached_a_node_fails_definitely() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).timeout(Duration::from_millis(200)).connect().await.unwrap();
     drop(node);
-    let started = clock::monotonic();
+    let started = Instant::now();
     // The first write may still use the old connection. The second cannot connect.
     let _ = client.put("k", "v").await;
     let error = client.put("k", "v").await.unwrap_err();
@@ -62,8 +65,9 @@ async fn a_write_that_never_reached_a_node_fails_definitely() {
     assert!(cluster.received().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_is_rejected_until_its_deadline_fails_definitely() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).timeout(Duration::from_millis(300)).connect().await.unwrap();
@@ -77,8 +81,9 @@ async fn a_write_that_is_rejected_until_its_deadline_fails_definitely() {
     assert!(cluster.received().len() > 4, "the write was retried");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_response_a_write_has_an_unknown_outcome_and_a_read_fails() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let builder = client_of(&[&node]).attempt_timeout(Duration::from_millis(50));
@@ -105,7 +110,7 @@ async fn the_client_waits_for_the_retry_delay_of_an_overloaded_node() {
     let b = Node::start(2, &cluster).await;
     let client = client_of(&[&a, &b]).connect().await.unwrap();
     a.fail([overloaded(80), overloaded(80)]);
-    let started = clock::monotonic();
+    let started = Instant::now();
     client.put("k", "v").await.unwrap();
     assert!(started.elapsed() >= Duration::from_millis(160));
     assert_eq!((a.writes().len(), b.writes().len()), (3, 0));
@@ -136,8 +141,9 @@ async fn a_request_larger_than_a_frame_fails_and_keeps_the_connection_open() {
     assert_eq!((node.writes().len(), node.connections()), (1, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_second_write_works_when_the_first_was_never_applied() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();
@@ -199,9 +205,10 @@ async fn a_dropped_write_releases_its_sequence_number() {
 }
 
 /// Injects every kind of fault in a fixed pattern while thousands of tasks share one client.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn concurrent_writes_are_applied_once_under_every_kind_of_fault() {
+    pace_clock();
     const TASKS: usize = 5_000;
     let cluster = Cluster::new(1);
     let mut nodes = Vec::new();
@@ -222,7 +229,6 @@ async fn concurrent_writes_are_applied_once_under_every_kind_of_fault() {
     }
     let client = client_of(&[&nodes[0], &nodes[1], &nodes[2]])
         .attempt_timeout(Duration::from_millis(300))
-        .timeout(Duration::from_secs(60))
         .connect()
         .await
         .unwrap();
@@ -244,8 +250,9 @@ async fn concurrent_writes_are_applied_once_under_every_kind_of_fault() {
 }
 
 /// If `lowest_unanswered` passed a pending write, the cluster would reject its retry.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_lowest_unanswered_sequence_never_passes_a_pending_write() {
+    pace_clock();
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;
     let client = client_of(&[&node]).connect().await.unwrap();

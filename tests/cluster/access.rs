@@ -8,6 +8,7 @@ use chainfire::auth::{CLIENT_SERVICE, Credentials, SecretKey};
 use chainfire::client::{Client, Condition, Error, Failure, Step, Txn};
 use chainfire::rpc::api::WriteRequest;
 use chainfire::rpc::transport::{ConnectOptions, call_context, connect_store};
+use chainfire::testing::patient;
 use chainfire::types::access::{KeyLimits, ROOT};
 use chainfire::types::{
     AccessError, AccessKey, AccessOperation, AccessRequest, AccessResponse, ClientId, KeyRange,
@@ -21,17 +22,16 @@ use crate::cluster::harness::{
     Cluster, Link, Load, Proxy, chainfire, root_credentials, root_credentials_file,
 };
 
-fn client_as(cluster: &Cluster, credentials: &Credentials, timeout: Duration) -> Client {
-    let client = Client::builder()
+fn client_as(cluster: &Cluster, credentials: &Credentials) -> Client {
+    let client = patient(Client::builder())
         .endpoints(cluster.endpoints().split(','))
         .credentials(credentials)
-        .timeout(timeout)
         .build();
     client.expect("the address is valid")
 }
 
 fn root(cluster: &Cluster) -> Client {
-    client_as(cluster, &root_credentials(), WAIT_MAX)
+    client_as(cluster, &root_credentials())
 }
 
 async fn new_key(root: &Client, user: &str) -> Credentials {
@@ -67,13 +67,13 @@ fn is_denied<T: std::fmt::Debug>(response: &Result<T, Error>) -> bool {
 /// Concurrent requests are batched into one call. Without a quorum, only the denied ones complete.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_denial_is_returned_while_writes_in_the_same_batch_hang() {
+async fn a_denial_is_returned_while_writes_in_the_same_batch_hang_in_real_time() {
     let cluster = Cluster::start(3);
     let credentials = add_user(&root(&cluster), "ann").await;
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
     let endpoints = cluster.endpoints();
-    let ann = Client::builder()
+    let ann = patient(Client::builder())
         .endpoints(endpoints.split(',').skip(leader).take(1))
         .credentials(&credentials)
         .timeout(Duration::from_secs(3));
@@ -98,7 +98,7 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
     let cluster = Cluster::single_node();
     let root = root(&cluster);
     root.put("secret", "s3cr3t").await.expect("root may do everything");
-    let ann = client_as(&cluster, &add_user(&root, "ann").await, WAIT_MAX);
+    let ann = client_as(&cluster, &add_user(&root, "ann").await);
 
     ann.put("ann/1", "v").await.expect("the user has permission");
     assert!(ann.get("ann/1").await.expect("the user has permission").is_some());
@@ -142,7 +142,7 @@ async fn a_user_may_do_what_its_roles_grant_and_nothing_else() {
 async fn a_denied_request_does_not_affect_the_rest_of_its_batch() {
     let cluster = Cluster::start(1);
     let key = add_user(&root(&cluster), "ann").await;
-    let ann = client_as(&cluster, &key, WAIT_MAX);
+    let ann = client_as(&cluster, &key);
     let key_of = |number: usize| match number % 4 {
         0 => format!("bob/{number}"),
         _ => format!("ann/{number}"),
@@ -161,12 +161,12 @@ async fn deactivating_an_access_key_affects_open_connections() {
     let cluster = Cluster::single_node();
     let root = root(&cluster);
     let credentials = add_user(&root, "ann").await;
-    let ann = client_as(&cluster, &credentials, Duration::from_secs(2));
+    let ann = client_as(&cluster, &credentials);
     ann.put("ann/1", "v").await.expect("the user has permission");
     let id = credentials.access_key_id.clone();
     change(&root, AccessOperation::SetKeyActive { id: id.clone(), active: false }).await;
     cluster.nodes[0].wait_logged("its key is no longer accepted").await;
-    let refused = ann.get("ann/1").await;
+    let refused = ann.get("ann/1").timeout(Duration::from_secs(2)).await;
     assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");
     change(&root, AccessOperation::SetKeyActive { id, active: true }).await;
     eventually("the key is accepted again", async || ann.get("ann/1").await.ok()).await;
@@ -190,8 +190,10 @@ async fn a_deactivated_access_key_is_rejected_on_every_node() {
     // A client that is dropped at its first denial can close the connection before the node does.
     let mut connected = Vec::new();
     for node in &cluster.nodes {
-        let at = Client::builder().endpoints([node.client.to_string()]).credentials(&credentials);
-        let ann = at.follow_leader(false).timeout(WAIT_MAX).build().expect("an address");
+        let at = patient(Client::builder())
+            .endpoints([node.client.to_string()])
+            .credentials(&credentials);
+        let ann = at.follow_leader(false).build().expect("an address");
         eventually("every node knows the key", async || ann.get("ann/1").await.ok()).await;
         connected.push(ann.clone());
         tokio::spawn(async move { while ann.get("ann/1").await.is_ok() {} });
@@ -208,14 +210,14 @@ async fn keys_are_rotated_under_load_without_a_failure() {
     let cluster = Cluster::single_node();
     let root = root(&cluster);
     let old = add_user(&root, "ann").await;
-    let load = Load::start(&client_as(&cluster, &old, WAIT_MAX), "ann/old", 8);
+    let load = Load::start(&client_as(&cluster, &old), "ann/old", 8);
     load.wait_for_more(50).await;
     let new = new_key(&root, "ann").await;
     let third = root.access().create_key("ann").await;
     let refused = third.as_ref().err().and_then(Error::operation);
     let too_many = matches!(refused, Some(OperationError::Access(AccessError::TooManyKeys { .. })));
     assert!(too_many, "two keys at most");
-    let next = Load::start(&client_as(&cluster, &new, WAIT_MAX), "ann/new", 8);
+    let next = Load::start(&client_as(&cluster, &new), "ann/new", 8);
     next.wait_for_more(50).await;
     let written = load.finish().await;
     assert_eq!((written.failed.len(), written.unknown.len()), (0, 0), "{:?}", written.failed);
@@ -240,7 +242,7 @@ async fn root_can_be_disabled_once_there_is_another_administrator() {
     let user = "ann".to_owned();
     let role = ROOT.to_owned();
     change(&root, AccessOperation::GrantRole { user, role }).await;
-    let ann = client_as(&cluster, &new_key(&root, "ann").await, WAIT_MAX);
+    let ann = client_as(&cluster, &new_key(&root, "ann").await);
     change(&ann, disable).await;
     let refused = ann.access().remove_user("ann").await;
     let refused = refused.expect_err("no administrator would remain");
@@ -289,7 +291,7 @@ fn users_roles_and_keys_are_managed_from_the_command_line() {
     assert_eq!(keys.matches("active").count(), 2, "{keys}");
     run_ok(&["role", "revoke", "web", "a", "c"]);
     run_ok(&["user", "disable", "ann"]);
-    let (code, _, error) = run(file_text, &["--timeout", "1s", "get", "web/1"]);
+    let (code, _, error) = run(file_text, &["get", "web/1"]);
     assert_eq!(code, Some(1), "{error}");
     run_ok(&["user", "remove", "ann"]);
     run_ok(&["role", "remove", "web"]);
@@ -350,7 +352,7 @@ async fn an_access_key_expires_and_works_only_from_its_networks() {
             secret_access_key: SecretKey::new(key.secret_access_key),
             cluster_name: key.cluster_name,
         };
-        let ann = client_as(&cluster, &credentials, WAIT_MAX);
+        let ann = client_as(&cluster, &credentials);
         let outcome = ann.put("ann/1", "v").await.map(|_| ()).map_err(|error| error.to_string());
         let id = key.access_key_id;
         change(&root, AccessOperation::RemoveKey { id }).await;
@@ -381,8 +383,9 @@ async fn a_distant_client_with_an_expired_key_gets_the_reason_before_its_connect
     };
     let proxy = Proxy::in_front_of(cluster.nodes[0].client).await;
     proxy.set(Link::Delayed(Duration::from_millis(50)));
-    let client = Client::builder().endpoints([proxy.address.to_string()]).credentials(&credentials);
-    let client = client.timeout(WAIT_MAX).attempt_timeout(WAIT_MAX).build().expect("valid");
+    let client =
+        patient(Client::builder()).endpoints([proxy.address.to_string()]).credentials(&credentials);
+    let client = client.build().expect("valid");
     let errors = [
         client.put("k", "v").await.err(),
         client.get("k").await.err(),

@@ -106,6 +106,8 @@ fn an_invalid_configuration_is_rejected_with_what_to_change() {
     ];
     for (number, (text, expected)) in cases.into_iter().enumerate() {
         let mut node = Node::new(&format!("n{number}"), directory.path());
+        // The file must be as written, because the errors name its lines.
+        node.use_default_timers();
         node.set_config(text);
         let line = serve_refusal(&mut node, 2);
         assert!(line.contains(expected), "{line}");

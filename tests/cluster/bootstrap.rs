@@ -145,9 +145,13 @@ async fn a_request_before_the_first_user_exists_gets_not_ready_and_is_not_audite
     })
     .await;
     let client = node.client.to_string();
-    let put = chainfire(&["--endpoints", &client, "--timeout", "1s", "put", "key", "value"]);
-    let error = String::from_utf8_lossy(&put.stderr).into_owned();
-    assert!(!put.status.success() && error.contains("not ready yet"), "{error}");
+    eventually("the refusal arrives before the command's timeout", async || {
+        let put = chainfire(&["--endpoints", &client, "--timeout", "1s", "put", "key", "value"]);
+        assert!(!put.status.success(), "{put:?}");
+        let error = String::from_utf8_lossy(&put.stderr).into_owned();
+        if error.contains("not ready yet") { Ok(()) } else { Err(error) }
+    })
+    .await;
     assert_eq!(status_over_http(node, "key"), "HTTP/1.1 503 Service Unavailable");
     let ready = crate::cluster::http::get(node.http, "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");

@@ -1,6 +1,7 @@
 //! `chainfire etcd` serves what etcd would serve while a member lags, is paused, is cut off or has a
 //! wrong clock.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -77,6 +78,19 @@ async fn now_between_writes() -> String {
     humantime::format_rfc3339_millis(now).to_string()
 }
 
+/// Waits until a member has started this many calls of etcd's KV service.
+async fn wait_kv_calls(member: SocketAddr, calls: f64) {
+    eventually("the calls have reached the member", async || {
+        let scrape = http::get(member, "/metrics");
+        let started = scrape.lines().filter(|line| {
+            line.starts_with("grpc_server_started_total{") && line.contains("etcdserverpb.KV")
+        });
+        let counts = started.filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
+        counts.sum::<f64>() >= calls
+    })
+    .await;
+}
+
 async fn token_of(etcd: &Etcd, name: &str, password: &str) -> String {
     let login = AuthenticateRequest { name: name.into(), password: password.into() };
     let login: Result<AuthenticateResponse, _> =
@@ -103,8 +117,7 @@ async fn a_lagging_follower_honours_a_new_permission_and_a_new_user() {
     permit(&root, "new", "k").await;
     let new = cluster.connect(follower).await.with("token", &token_of(&root, "new", "p").await);
     let release = async {
-        // A member that refuses without catching up has responded by then.
-        sleep_for(Duration::from_millis(300)).await;
+        wait_kv_calls(cluster.members[follower].client, 5.0).await;
         holds.release("state.apply");
     };
     let (old_put, old_get, new_put, new_get, denied, ()) = tokio::join!(
@@ -136,7 +149,7 @@ async fn a_call_that_auth_enable_overtakes_gets_the_error_after_which_clients_lo
     cluster.enable_auth(leader).await;
     let release = async {
         // The follower admits both calls while it still knows authentication to be disabled.
-        sleep_for(Duration::from_millis(300)).await;
+        wait_kv_calls(cluster.members[follower].client, 2.0).await;
         holds.release("state.apply");
     };
 
@@ -189,8 +202,8 @@ async fn members_with_wrong_clocks_serve_lead_and_share_short_lived_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn streams_and_lock_waits_outlast_a_stall_and_a_pause_of_their_member() {
-    let cluster = EtcdCluster::start(&[PLAIN; 3], &[]).await;
+async fn streams_and_lock_waits_outlast_a_stall_and_a_pause_of_their_member_in_real_time() {
+    let cluster = EtcdCluster::start_with_default_timers(&[PLAIN; 3], &[]).await;
     let leader = cluster.leader().await;
     let follower = &cluster.members[(leader + 1) % 3];
     let writer = cluster.connect(leader).await;
@@ -246,8 +259,9 @@ async fn a_watch_that_requires_a_leader_ends_on_a_member_that_cannot_save_its_vo
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn without_a_quorum_gos_client_keeps_its_quiet_watch_and_resends_only_unapplied_writes() {
-    let cluster = EtcdCluster::start(&[PLAIN; 3], &[]).await;
+async fn without_a_quorum_gos_client_keeps_its_quiet_watch_and_resends_only_unapplied_writes_in_real_time()
+ {
+    let cluster = EtcdCluster::start_with_default_timers(&[PLAIN; 3], &[]).await;
     let leader = cluster.leader().await;
     let at_leader = as_go_client(&cluster.connect(leader).await);
     let at_follower = as_go_client(&cluster.connect((leader + 1) % 3).await);
@@ -297,8 +311,8 @@ async fn without_a_quorum_gos_client_keeps_its_quiet_watch_and_resends_only_unap
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_put_without_a_quorum_counts_as_one_failure_through_grpc_and_through_json() {
-    let cluster = EtcdCluster::start(&[PLAIN; 3], &[]).await;
+async fn a_put_without_a_quorum_counts_as_one_failure_through_grpc_and_through_json_in_real_time() {
+    let cluster = EtcdCluster::start_with_default_timers(&[PLAIN; 3], &[]).await;
     let leader = cluster.leader().await;
     for member in &cluster.members {
         member.proxy.set(Link::Cut);

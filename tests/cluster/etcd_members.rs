@@ -14,6 +14,7 @@ use crate::cluster::etcd_limits::put;
 use crate::cluster::harness::{cluster_key_file, command, free_address, sleep_for};
 use crate::support::grpc::{Etcd, next};
 use crate::support::launch::Process;
+use crate::support::timers::patient_settings;
 
 struct Host {
     name: &'static str,
@@ -32,7 +33,9 @@ impl Host {
 
     fn start(&self, directory: &Path, flags: &str) -> Process {
         let Self { name, client, peer } = self;
-        let mut command = command(&["etcd", "--name", name]);
+        let settings = format!("{name}-timers.toml");
+        fs::write(directory.join(&settings), patient_settings("")).expect("written");
+        let mut command = command(&["etcd", "--name", name, "--chainfire-config", &settings]);
         command.current_dir(directory).arg("--cluster-key").arg(cluster_key_file());
         command.arg(format!("--listen-client-urls=http://{client}"));
         command.arg(format!("--listen-peer-urls=http://{peer}")).args(flags.split_whitespace());
@@ -132,7 +135,8 @@ async fn add(etcd: &Etcd, url: String, is_learner: bool) -> u64 {
 
 /// Starts `a`, with a stall timeout of one second for the snapshots that it sends.
 async fn start_first(hosts: &[Host], directory: &Path) -> (Vec<Process>, Etcd) {
-    fs::write(directory.join("stall.toml"), "snapshot.transfer_stall_ms = 1000").expect("written");
+    let settings = patient_settings("snapshot.transfer_stall_ms = 1000");
+    fs::write(directory.join("stall.toml"), settings).expect("written");
     let flags = format!("{} --chainfire-config stall.toml", initial_cluster(&hosts[..1]));
     let processes = start_all(&hosts[..1], directory, &flags).await;
     (processes, Etcd::anonymous(hosts[0].client).await)

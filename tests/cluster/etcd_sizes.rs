@@ -260,7 +260,8 @@ async fn thousands_of_range_watches_each_get_their_own_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_token_lives_while_it_is_used_and_a_new_password_makes_a_watcher_log_in_again() {
+async fn a_token_lives_while_it_is_used_and_a_new_password_makes_a_watcher_log_in_again_in_real_time()
+ {
     let (_cluster, clients) = start(1, "[etcd_api]\ntoken_ttl_s = 5\n").await;
     let root = &clients[0];
     let name = "app@example.org";

@@ -38,7 +38,8 @@ async fn a_leader_killed_under_load_loses_nothing_and_comes_back() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_voter_that_is_slow_to_save_its_vote_elects_a_candidate_with_a_fast_disk() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::new(3).with_default_timers();
+    cluster.start_all();
     let client = cluster.client();
     cluster.nodes[0].kill();
     client.put("missed", "so that the slow voter cannot win").await.expect("written");
@@ -68,9 +69,10 @@ async fn a_voter_that_is_slow_to_save_its_vote_elects_a_candidate_with_a_fast_di
 /// Neither the old leader nor the other follower campaigns against the chosen successor.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_leadership_transfer_costs_one_election() {
+async fn a_leadership_transfer_costs_one_election_in_real_time() {
     const TRANSFERS: u64 = 12;
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::new(3).with_default_timers();
+    cluster.start_all();
     let client = cluster.client();
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(50).await;
@@ -125,7 +127,7 @@ async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed
     // Depending on when the leader notices, the write is refused or its outcome is unknown.
     let put = chainfire::runtime::start_blocking({
         let endpoints = endpoints.clone();
-        move || chainfire(&["--endpoints", &endpoints, "put", "after", "1"])
+        move || chainfire(&["--endpoints", &endpoints, "--timeout", "10s", "put", "after", "1"])
     });
     let alone = cluster.client_of(leader);
     let short = std::time::Duration::from_secs(3);

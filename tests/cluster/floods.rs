@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chainfire::auth::SecretKey;
 use chainfire::client::Client;
+use chainfire::testing::patient;
 use chainfire::types::access::ROOT;
-use chainfire::wait::{WAIT_MAX, eventually};
+use chainfire::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -90,7 +91,7 @@ async fn send_partial(address: SocketAddr, bytes: &'static [u8]) {
 async fn use_wrong_secret(endpoint: String) {
     let mut wrong = root_credentials();
     wrong.secret_access_key = SecretKey::new("0".repeat(60));
-    let impostor = Client::builder().endpoints([endpoint]).credentials(&wrong).timeout(WAIT_MAX);
+    let impostor = patient(Client::builder()).endpoints([endpoint]).credentials(&wrong);
     assert!(impostor.connect().await.is_err(), "the secret is wrong");
 }
 
@@ -190,8 +191,8 @@ async fn a_greedy_user_does_not_starve_other_users() {
     let mut attack = Attack::new();
     for _ in 0..3 {
         let endpoints = cluster.endpoints();
-        let greedy = Client::builder().endpoints([endpoints]).credentials(&credentials);
-        let greedy = greedy.timeout(WAIT_MAX).build().expect("the address is valid");
+        let greedy = patient(Client::builder()).endpoints([endpoints]).credentials(&credentials);
+        let greedy = greedy.build().expect("the address is valid");
         attack.add(20, move || {
             let greedy = greedy.clone();
             async move {

@@ -14,6 +14,7 @@ use chainfire::wait::eventually;
 use tempfile::TempDir;
 
 use crate::cluster::harness::{Cluster, Node, cluster_key_file, root_credentials_file};
+use crate::support::launch::patient_command;
 
 /// A command that a page shows after `$ `, and the output that it shows.
 #[derive(Default)]
@@ -187,7 +188,7 @@ impl GuideRunner {
         let mut path = OsString::from(program);
         path.push(":");
         path.push(std::env::var_os("PATH").expect("a path"));
-        let mut shell = Command::new("sh");
+        let mut shell = patient_command("sh");
         shell
             .args(["-c", command])
             .current_dir(self.directory.path())

@@ -101,7 +101,7 @@ async fn a_transaction_deletes_many_keys_atomically_beside_other_writes_and_thro
     holds.hold(AFTER_STEP);
     let delete = |prefix| Step::delete_range(KeyRange::prefix(prefix));
     let txn = Txn::new().then([delete("big/01"), Step::put("big/marker", "1"), delete("big/0")]);
-    let response = client.txn(txn).timeout(Duration::from_secs(60)).await.expect("served");
+    let response = client.txn(txn).await.expect("served");
     let counts = response.responses.iter().filter_map(|it| match it {
         TxnOperationResponse::DeleteRange(delete) => Some(delete.deleted),
         _ => None,
@@ -155,7 +155,7 @@ async fn only_the_watches_of_its_range_wait_for_a_large_delete() {
     holds.hold(AFTER_STEP);
     let txn =
         Txn::new().then([Step::delete_range(KeyRange::prefix("big/")), Step::put("other", "with")]);
-    let deleted = client.txn(txn).timeout(Duration::from_secs(60)).await.expect("served").revision;
+    let deleted = client.txn(txn).await.expect("served").revision;
     holds.wait_reached(AFTER_STEP).await;
     client.put("big/019999", "again").await.expect("served");
     // This revision is too large for the cache of recent events.
@@ -235,7 +235,7 @@ async fn contending_transactions_over_deleted_keys_each_apply_once() {
         .when([Compare { range: KeyRange::prefix("lock/"), target, operator }])
         .then([Step::put("lock/held", "")])
         .or_else([Step::delete_range(KeyRange::prefix("lock/"))]);
-    let send = async |_| client.txn(toggle.clone()).timeout(Duration::from_secs(60)).await;
+    let send = async |_| client.txn(toggle.clone()).await;
     let responses = join_all((0..40).map(send)).await.into_iter().map(|it| it.expect("served"));
     let mut turns = Vec::from_iter(responses.map(|it| (it.revision - first, it.succeeded)));
     turns.sort_unstable();
@@ -299,6 +299,6 @@ async fn writes_are_rejected_at_the_quota_until_deletes_and_compaction_free_spac
         node.kill();
     }
     cluster.start_all();
-    let pair = client.get("again").timeout(Duration::from_secs(60)).await.expect("the node serves");
+    let pair = client.get("again").await.expect("the node serves");
     assert_eq!(pair.expect("the key exists").value, "1");
 }

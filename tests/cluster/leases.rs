@@ -78,7 +78,7 @@ async fn a_lease_does_not_list_keys_whose_delete_is_still_in_progress() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_held_lease_lives_until_it_is_dropped_or_the_cluster_is_unreachable() {
+async fn a_held_lease_lives_until_it_is_dropped_or_the_cluster_is_unreachable_in_real_time() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     let kept = client.leases().hold(TTL);
@@ -242,7 +242,7 @@ fn a_command_does_not_outlive_the_holder_of_its_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
+async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout_in_real_time() {
     let cluster = Cluster::start(3);
     let proxies = cluster.nodes.iter().map(|node| Proxy::in_front_of(node.client));
     let proxies = futures_util::future::join_all(proxies).await;

@@ -11,6 +11,7 @@ use chainfire::wait::{eventually, soon};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::harness::{Cluster, chainfire, command, root_credentials_file};
+use crate::support::launch::patient_command;
 use crate::support::launch::stop_passing_on_ignored_signals;
 
 /// A TTL so long that no renewal or expiry happens during a test.
@@ -51,7 +52,7 @@ impl LockFixture {
     fn program(&self, program: &str, arguments: &[&str]) -> Running {
         let binary = std::path::Path::new(env!("CARGO_BIN_EXE_chainfire"));
         let directory = binary.parent().expect("a directory").display();
-        let mut command = Command::new(program);
+        let mut command = patient_command(program);
         command.env("PATH", format!("{directory}:{}", std::env::var("PATH").expect("set")));
         command.env("CHAINFIRE_CREDENTIALS", root_credentials_file()).args(arguments);
         command.env("HISTFILE", "").env("SHELL", "/bin/sh");

@@ -108,9 +108,11 @@ async fn no_leader_is_elected_without_a_write_that_a_follower_acknowledged_and_l
     let down = (leader + 2) % 3;
     cluster.nodes[follower].wait_accepted().await;
     cluster.nodes[down].kill();
+    cluster.nodes[down].use_default_timers();
+    cluster.nodes[follower].use_default_timers();
     let key = lose_the_last_write(&mut cluster, &holds, follower, &[leader]).await;
     cluster.nodes[down].start();
-    // This is longer than any election takes.
+    // This is longer than any election takes with the default timers.
     sleep_for(std::time::Duration::from_secs(4)).await;
     for index in [follower, down] {
         // Use the metrics: without a leader, the nodes may be unable to authenticate a status
@@ -141,10 +143,6 @@ async fn a_leader_detects_that_a_follower_lost_acknowledged_entries_and_resends_
     // Only the leader that received the acknowledgement can notice, so it must stay the leader.
     for (node, holds) in cluster.nodes.iter_mut().zip(&holds) {
         holds.attach(node);
-        node.set_config(
-            "[raft]\nelection_timeout_min_ms = 4000\nelection_timeout_max_ms = 5000\n\
-             quorum_loss_probe_interval_ms = 12000\n",
-        );
     }
     cluster.start_all();
     let leader = cluster.leader().await;

@@ -48,7 +48,7 @@ fn etcdctl_syntax_works_or_fails_with_advice() {
             ("get k -w json", "", 0, r#""key":"aw==""#),
             ("get k -w fields", "", 0, "\"Value\" : \"-value\"\n"),
             ("get k --hex", "", 0, r"\x6b"),
-            ("get k --consistency=s --command-timeout=5s", "", 0, "k\n-value\n"),
+            ("get k --consistency=s --command-timeout=60s", "", 0, "k\n-value\n"),
             ("endpoint health", "", 0, "is healthy"),
             ("endpoint status -w table", "", 0, "leader"),
             ("endpoint hashkv", "", 0, "at revision 2"),

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::harness::Cluster;
+use crate::cluster::harness::{Cluster, sleep_for};
 
-/// Several election timeouts.
+/// Several of the default election timeouts.
 const PAUSE: Duration = Duration::from_secs(3);
 const READERS: usize = 32;
 /// This is shorter than a leader waits for the response of one voter.
@@ -14,7 +14,7 @@ const READ_MAX: Duration = Duration::from_secs(1);
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_that_was_paused_serves_no_stale_read() {
     let cluster = Cluster::start(3);
-    let client = cluster.client();
+    let client = cluster.failover_client();
     client.put("key", "old").await.expect("the cluster is healthy");
     let leader = cluster.leader().await;
     let direct = cluster.client_of(leader);
@@ -25,13 +25,10 @@ async fn a_leader_that_was_paused_serves_no_stale_read() {
     let readers: Vec<_> = (0..READERS)
         .map(|_| {
             let direct = direct.clone();
-            tokio::spawn(async move { direct.get("key").timeout(Duration::from_secs(30)).await })
+            tokio::spawn(async move { direct.get("key").await })
         })
         .collect();
-    let rest = async {
-        client.put("key", "new").await.expect("the other two are a majority");
-    };
-    tokio::join!(rest, tokio::time::sleep(PAUSE));
+    client.put("key", "new").await.expect("the other two are a majority");
     cluster.nodes[leader].resume();
 
     let mut answered = 0;
@@ -51,15 +48,19 @@ async fn a_leader_that_was_paused_serves_no_stale_read() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_paused_follower_catches_up_without_an_election() {
-    let cluster = Cluster::start(3);
-    let client = cluster.client();
+    let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
+    let client = cluster.client_of(leader);
+    // Only this node's election timeout expires during the pause.
+    cluster.nodes[follower].use_default_timers();
+    cluster.nodes[follower].restart();
     let term = cluster.status_of(leader).await.expect("the leader responds").term;
     cluster.nodes[follower].pause();
     for number in 0..100 {
         client.put(format!("key-{number}"), "value").await.expect("two are a majority");
     }
+    sleep_for(PAUSE).await;
     cluster.nodes[follower].resume();
     cluster.wait_converged().await;
     let status = cluster.status_of(leader).await.expect("the leader responds");
@@ -69,7 +70,7 @@ async fn a_paused_follower_catches_up_without_an_election() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_leader_reads_without_waiting_for_a_paused_follower() {
+async fn a_leader_reads_without_waiting_for_a_paused_follower_in_real_time() {
     let cluster = Cluster::start(3);
     cluster.client().put("key", "value").await.expect("the cluster is healthy");
     let leader = cluster.leader().await;

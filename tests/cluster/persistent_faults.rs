@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use crate::cluster::harness::{Cluster, FailpointHolds, Link, dump};
 use crate::cluster::join::{metric, put_all};
-use crate::cluster::slow_links::behind_proxies;
+use crate::cluster::slow_links::{behind_proxies, with_default_timers_behind_proxies};
 
 /// Overwrites one key with random values, `bytes` in total.
 async fn overwrite(cluster: &Cluster, bytes: usize) {
@@ -62,7 +62,7 @@ async fn a_leader_whose_log_or_apply_hangs_transfers_leadership() {
         let (cluster, holds) = led_by_a_node_with_holds().await;
         holds.hold(point);
         let follower = cluster.client_of(1);
-        follower.put("during", point).timeout(Duration::from_secs(30)).await.expect("put");
+        follower.put("during", point).await.expect("put");
         eventually("another member leads", async || {
             cluster.status_of(1).await?.leader_id.filter(|id| *id != 1)
         })
@@ -238,7 +238,7 @@ async fn a_leader_whose_log_hangs_transfers_leadership_when_nothing_commits_with
     cluster.nodes[2].kill();
     holds.hold("log.before_commit");
     let follower = cluster.client_of(1);
-    let put = follower.put("during", "x").timeout(Duration::from_secs(60));
+    let put = follower.put("during", "x");
     let transferred = async {
         cluster.nodes[0].wait_logged("storage is stalled").await;
         // n2 has started an election. With n3 down it needs n1's vote, which n1 must write to disk.
@@ -299,7 +299,7 @@ async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn the_other_members_serve_while_the_leaders_peer_port_is_unreachable() {
-    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let (cluster, proxies) = with_default_timers_behind_proxies(Link::Open).await;
     for link in [Link::Cut, Link::Silent, Link::Delayed(Duration::from_secs(5))] {
         let leader = cluster.leader().await;
         proxies[leader].set(link);

@@ -1,7 +1,7 @@
 //! `rollback`, and what `del` does to make it possible.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use chainfire::client::{Client, Step, Txn};
@@ -14,7 +14,7 @@ use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::etcd_limits::put;
 use crate::cluster::harness::{Cluster, chainfire, dump, free_address, root_credentials_file};
 use crate::support::grpc::Etcd;
-use crate::support::launch::PROGRAM;
+use crate::support::launch::{PROGRAM, patient_command};
 
 async fn contents(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
     let pairs = dump(client).await.expect("read").into_iter();
@@ -43,7 +43,7 @@ async fn churn(client: &Client, random: &mut StdRng) -> u64 {
 /// Runs a command at a terminal, and returns when it shows its confirmation prompt.
 fn run_until_prompt(cluster: &Cluster, arguments: &str) -> Child {
     let line = format!("{PROGRAM} --endpoints {} {arguments}", cluster.endpoints());
-    let mut command = Command::new("script");
+    let mut command = patient_command("script");
     command
         .args(["-qec", &line, "/dev/null"])
         .env("CHAINFIRE_CREDENTIALS", root_credentials_file());
@@ -193,7 +193,7 @@ fn undo(advice: &[u8]) -> Vec<u8> {
     let (_, arguments) = advice.split_once("is compacted: chainfire ").expect("a command");
     assert!(arguments.starts_with("--endpoints="), "{advice}");
     let line = format!("{PROGRAM} {}", arguments.replacen(" rollback ", " rollback -y ", 1));
-    let output = Command::new("bash").args(["-c", &line]).output().expect("bash");
+    let output = patient_command("bash").args(["-c", &line]).output().expect("bash");
     assert!(output.status.success(), "{line}: {output:?}");
     output.stderr
 }

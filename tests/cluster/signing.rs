@@ -4,17 +4,18 @@ use std::process::Output;
 
 use chainfire::auth::{ClusterKey, Credentials, SecretKey};
 use chainfire::client::Client;
-use chainfire::wait::{WAIT_MAX, eventually};
+use chainfire::testing::patient;
+use chainfire::wait::eventually;
 
 use crate::cluster::harness::{Cluster, Node, chainfire, root_credentials};
 
 async fn refusal(cluster: &Cluster, credentials: Option<&Credentials>) -> String {
-    let builder = Client::builder().endpoints([cluster.nodes[0].client.to_string()]);
+    let builder = patient(Client::builder()).endpoints([cluster.nodes[0].client.to_string()]);
     let builder = match credentials {
         Some(credentials) => builder.credentials(credentials),
         None => builder,
     };
-    builder.timeout(WAIT_MAX).connect().await.expect_err("authentication fails").to_string()
+    builder.connect().await.expect_err("authentication fails").to_string()
 }
 
 fn line(output: &Output) -> String {

@@ -17,7 +17,19 @@ pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
 
 /// Like [`behind_proxies`], with more settings for every node.
 pub async fn configured_behind_proxies(link: Link, settings: &str) -> (Cluster, Vec<Proxy>) {
-    let mut cluster = Cluster::new(3);
+    start_behind_proxies(Cluster::new(3), link, settings).await
+}
+
+/// Like [`behind_proxies`], for a test of the default timers.
+pub async fn with_default_timers_behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
+    start_behind_proxies(Cluster::new(3).with_default_timers(), link, "").await
+}
+
+async fn start_behind_proxies(
+    mut cluster: Cluster,
+    link: Link,
+    settings: &str,
+) -> (Cluster, Vec<Proxy>) {
     let mut proxies = Vec::new();
     for node in &cluster.nodes {
         let proxy = Proxy::in_front_of(node.peer).await;
@@ -40,8 +52,9 @@ pub async fn configured_behind_proxies(link: Link, settings: &str) -> (Cluster, 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip() {
-    let (cluster, _proxies) = behind_proxies(Link::Delayed(ONE_WAY_LATENCY)).await;
+async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip_in_real_time() {
+    let (cluster, _proxies) =
+        with_default_timers_behind_proxies(Link::Delayed(ONE_WAY_LATENCY)).await;
     let leader = cluster.leader().await;
     let client = cluster.client();
     client.put("first", "1").await.expect("a quorum is available");
@@ -60,7 +73,7 @@ async fn writes_and_reads_succeed_without_an_election_at_a_250_ms_round_trip() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn followers_serve_over_a_round_trip_just_below_the_limit() {
-    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let (cluster, proxies) = with_default_timers_behind_proxies(Link::Open).await;
     cluster.client().put("near", "1").await.expect("a quorum is available");
     for proxy in &proxies {
         proxy.set(Link::Delayed(Duration::from_millis(275)));
@@ -77,7 +90,7 @@ async fn followers_serve_over_a_round_trip_just_below_the_limit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_leader_whose_round_trips_exceed_the_limit_transfers_leadership() {
-    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let (cluster, proxies) = with_default_timers_behind_proxies(Link::Open).await;
     let old = cluster.leader().await;
     let client = cluster.client();
     let load = Load::start(&client, "load", 2);
@@ -99,7 +112,7 @@ async fn a_leader_whose_round_trips_exceed_the_limit_transfers_leadership() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn silently_dropped_connections_are_reestablished() {
-    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let (cluster, proxies) = with_default_timers_behind_proxies(Link::Open).await;
     let client = cluster.client();
     client.put("before", "1").await.expect("a quorum is available");
     for round in 0..3 {

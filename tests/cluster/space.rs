@@ -130,7 +130,7 @@ async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_th
         let status =
             cluster.status_of(cluster.leader().await).await.expect("the process is running");
         assert_eq!(status.compact_revision, 0, "no compaction would have freed anything");
-        let delete = client.delete_range(KeyRange::prefix("k/")).timeout(Duration::from_secs(60));
+        let delete = client.delete_range(KeyRange::prefix("k/"));
         let deleted = under_changing_leaders(&cluster, delete.into_future()).await;
         assert_eq!(deleted.expect("deleted").deleted, keys);
         eventually("writes resume", async || client.put("again", "1").await.ok()).await;
@@ -380,7 +380,7 @@ async fn other_writes_proceed_while_a_transaction_scans_its_ranges() {
     let unchanged = vec![Compare { range, target, operator }; 128];
     let scanning = async |key: &'static str| {
         let txn = Txn::new().when(unchanged.clone()).then([Step::put(key, "1")]);
-        client.txn(txn).timeout(Duration::from_secs(60)).await.expect("applied").succeeded
+        client.txn(txn).await.expect("applied").succeeded
     };
     let meanwhile = async {
         holds.wait_reached("txn.scan").await;

@@ -50,7 +50,10 @@ async fn rejected_requests_and_writes_are_audited_with_their_caller() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_write_to_a_read_only_cluster_is_audited_as_authorized() {
     let server = Server::start().await;
-    let client = server.node.client().await.expect("connected");
+    let client = chainfire::testing::patient(server.node.client_builder())
+        .connect()
+        .await
+        .expect("connected");
     client.cluster().set_read_only(true).await.expect("root may");
     let response = server.call("PUT", "/v1/keys/k", "value").await;
     assert_eq!(response.refusal(), (403, "AccessDenied".to_owned()), "the released error");

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use chainfire::testing::patient;
 use chainfire::wait::{eventually, soon};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -59,8 +60,8 @@ async fn a_request_head_is_accepted_up_to_its_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_connection_serves_many_requests_and_closes_when_idle() {
-    let server = Server::start_with(|config| config.http.idle_timeout_ms = 300).await;
+async fn a_connection_serves_many_requests() {
+    let server = Server::start().await;
     let mut stream = TcpStream::connect(&server.host).await.expect("connected");
     for number in 0..5 {
         let request = server.signed("PUT", "/v1/keys/k", format!("{number}"));
@@ -74,6 +75,20 @@ async fn a_connection_serves_many_requests_and_closes_when_idle() {
     let request = server.signed("GET", "/v1/keys/k", "");
     stream.write_all(&request.to_bytes()).await.expect("sent");
     assert_eq!(read_response(&mut stream).await.expect_ok().text(), "4");
+    server.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_connection_closes_when_it_is_idle_after_a_request() {
+    let server = Server::start_with(|config| config.http.idle_timeout_ms = 300).await;
+    let mut stream = eventually("a request arrives before the timeout", async || {
+        let request = server.signed("PUT", "/v1/keys/k", "v").to_bytes();
+        let mut stream = TcpStream::connect(&server.host).await.expect("connected");
+        stream.write_all(&request).await.ok()?;
+        (stream.peek(&mut [0]).await.ok()? > 0).then_some(stream)
+    })
+    .await;
+    read_response(&mut stream).await.expect_ok();
     let end = soon(stream.read(&mut [0])).await;
     assert!(matches!(end, Ok(0) | Err(_)));
     server.node.shutdown().await;
@@ -92,7 +107,8 @@ async fn a_stalled_upload_and_an_unread_response_time_out() {
     let response = server.send_bytes(&bytes[..bytes.len() - 1]).await;
     assert_eq!(response.refusal(), (408, "RequestTimeout".to_owned()));
 
-    server.call("PUT", "/v1/keys/k", vec![b'v'; BODY_BYTES_MAX - 1]).await.expect_ok();
+    let client = patient(server.node.client_builder()).connect().await.expect("connected");
+    client.put("k", vec![b'v'; BODY_BYTES_MAX - 1]).await.expect("put");
     let mut stream = TcpStream::connect(&server.host).await.expect("connected");
     let request = server.signed("GET", "/v1/keys?prefix=", "");
     // The responses are never read, and exceed the socket buffers.
@@ -121,11 +137,7 @@ async fn unfinished_upload(server: &Server, length: usize) -> TcpStream {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lease_list_that_exceeds_the_free_memory_is_rejected() {
     let bytes_max = 16 * 1_024 * 1_024;
-    let server = Server::start_with(|config| {
-        config.http.bytes_max = bytes_max as u64;
-        config.http.request_timeout_ms = 60_000;
-    })
-    .await;
+    let server = Server::start_with(|config| config.http.bytes_max = bytes_max as u64).await;
     for _ in 0..64 {
         server.post("/v1/lease/grant", r#"{"TTL": 600}"#).await.expect_ok();
     }

@@ -2,6 +2,7 @@
 
 use chainfire::auth::{Credentials, SecretKey, Signer};
 use chainfire::client::Client;
+use chainfire::testing::patient;
 use chainfire::types::access::{Permission, PermissionKind};
 use chainfire::types::{AccessOperation, KeyRange};
 
@@ -11,7 +12,7 @@ use crate::gateway::support::{Response, Server};
 async fn ann(server: &Server) -> Signer {
     let root = server.directory.path().join("data/root-credentials.toml");
     let root = Credentials::load(&root).unwrap();
-    let client = Client::builder()
+    let client = patient(Client::builder())
         .endpoints([server.node.client_addr().to_string()])
         .credentials(&root)
         .build()

@@ -10,12 +10,12 @@ use chainfire::client::{Client, Compact, Delete, Get, Put, Range, SendTxn, Step,
 use chainfire::config::NodeConfig;
 use chainfire::node::Node;
 use chainfire::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest};
+use chainfire::testing::patient;
 use chainfire::types::command::Principal;
 use chainfire::types::{
     AccessAnswer, AccessOperation, ClusterRequest, CompactAnswer, DeleteRangeAnswer, PutAnswer,
     RangeAnswer, TxnAnswer,
 };
-use chainfire::wait::WAIT_MAX;
 // These paths only have to resolve.
 #[allow(unused_imports)]
 use chainfire::{
@@ -39,8 +39,9 @@ use crate::support::launch::Process;
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 async fn connect(program: &Program, endpoint: &str) -> Client {
-    let builder = Client::builder().endpoints([endpoint]).credentials(&program.credentials());
-    builder.timeout(WAIT_MAX).connect().await.expect("the node is ready")
+    let builder =
+        patient(Client::builder()).endpoints([endpoint]).credentials(&program.credentials());
+    builder.connect().await.expect("the node is ready")
 }
 
 async fn start(program: &mut Program) -> (Process, Client) {

@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::support::launch::{PROGRAM, Process};
+use crate::support::launch::{PROGRAM, Process, TIMEOUT, TIMEOUT_VARIABLE};
 
 pub const CREDENTIALS: &str = "a/root-credentials.toml";
 
@@ -42,6 +42,7 @@ impl Program {
         let mut command = Command::new(&self.binary);
         command.args(line.split_whitespace()).current_dir(&self.directory).kill_on_drop(true);
         command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.env(TIMEOUT_VARIABLE, TIMEOUT);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         if let Some(endpoint) = &self.endpoint {
             command.env("CHAINFIRE_ENDPOINTS", endpoint).env("CHAINFIRE_CREDENTIALS", CREDENTIALS);

@@ -35,6 +35,7 @@ const LAYERS: &[(u8, &[&str])] = &[
             "failpoint",
             "input",
             "platform",
+            "ports",
             "runtime",
             "sha256",
             "sync",
@@ -84,7 +85,9 @@ const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");
 const IMPORTER: &str = "etcd/database/import";
 
 /// The modules that `client` may import. From `rpc`, it may import only the listed submodules.
-const CLIENT_IMPORTS: &[&str] = &["types", "clock", "entropy", "sha256", "auth", "net"];
+/// `ports` and `wait` are for its tests.
+const CLIENT_IMPORTS: &[&str] =
+    &["types", "clock", "entropy", "sha256", "auth", "net", "ports", "wait"];
 const CLIENT_RPC_IMPORTS: &[&str] = &["api", "transport"];
 
 /// The first two segments of a path after the crate root.

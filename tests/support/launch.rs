@@ -3,6 +3,7 @@
 //! Dropping a [`Process`] kills it. If the test is panicking, the drop also prints the tail of the
 //! log. Every wait has a timeout.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -21,6 +22,12 @@ pub const WORKER_THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// On two processors a node would have one worker, and its tasks would never run in parallel.
 const WORKER_THREADS: &str = "4";
+
+/// The variable that sets the timeout of a command's requests. `--timeout` overrides it.
+pub const TIMEOUT_VARIABLE: &str = "CHAINFIRE_TIMEOUT";
+
+/// The value of that variable. A command that times out still reports why before the test's wait ends.
+pub const TIMEOUT: &str = "60s";
 
 /// How many lines of a log a failing test shows.
 const LOG_LINES_SHOWN: usize = 60;
@@ -101,9 +108,12 @@ impl Process {
         });
     }
 
-    /// Sends a signal, named as in `kill -TERM`.
+    /// Sends a signal, named as in `kill -TERM`. After `STOP`, waits until the process has stopped.
     pub fn signal(&self, signal: &str) {
         send_signal(self.pid(), signal);
+        if signal == "STOP" {
+            wait_for("the process to stop", || has_stopped(self.pid()));
+        }
     }
 
     /// Waits for the process to exit on its own.
@@ -140,9 +150,22 @@ pub fn send_signal(pid: u32, signal: &str) {
     assert!(sent.expect("a shell").success(), "SIG{signal} to {pid}");
 }
 
+/// Returns whether every thread of a process has stopped. Without `/proc`, it assumes so.
+fn has_stopped(pid: u32) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.all(|thread| read(&thread.path().join("status")).contains("State:\tT"))
+}
+
+/// A command that runs `program`. Each `chainfire` that it starts is patient.
+pub fn patient_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.env(TIMEOUT_VARIABLE, TIMEOUT);
+    command
+}
+
 /// [`PROGRAM`], run by a shell after `setup`, such as `umask 0`.
 pub fn after_shell(setup: &str) -> Command {
-    let mut command = Command::new("sh");
+    let mut command = patient_command("sh");
     command.args(["-c", &format!("{setup}; exec \"$0\" \"$@\""), PROGRAM]);
     command
 }

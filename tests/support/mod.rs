@@ -6,5 +6,7 @@ pub mod grpc;
 pub mod launch;
 pub mod lmdb;
 pub mod memory_view;
-pub mod ports;
 pub mod requests;
+pub mod timers;
+
+pub use chainfire::ports;

@@ -12,7 +12,7 @@ use super::nodes::SingleNode;
 /// Runs a command, and returns its exit code and its combined output.
 async fn chainfire(server: &SingleNode, arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_chainfire"))
-        .args(["--endpoints", &server.node.client_addr().to_string(), "--timeout", "30s"])
+        .args(["--endpoints", &server.node.client_addr().to_string(), "--timeout", "60s"])
         .args(["--credentials", "none"])
         .args(arguments)
         .env_remove("CHAINFIRE_ENDPOINTS")

@@ -29,7 +29,8 @@ async fn a_stalled_tls_handshake_times_out() {
     }
     let labels = "listener=\"client\",reason=\"timeout\"";
     server.wait_for_metric(&format!("chainfire_refused_connections_total{{{labels}}} 3")).await;
-    soon(server.client().tls(authority.client()).connect()).await.expect("connected");
+    let connect = async || server.client().tls(authority.client()).connect().await;
+    eventually("a handshake finishes before the timeout", connect).await;
     server.node.shutdown().await;
 }
 

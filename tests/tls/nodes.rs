@@ -7,7 +7,8 @@ use chainfire::auth::credentials::ROOT_CREDENTIALS_FILE;
 use chainfire::client::{Client, ClientBuilder};
 use chainfire::config::{NodeConfig, TlsConfig};
 use chainfire::node::Node;
-use chainfire::wait::{WAIT_MAX, eventually, soon};
+use chainfire::testing::patient;
+use chainfire::wait::{eventually, soon};
 
 /// A configuration with these certificates.
 pub fn config(data_dir: &Path, tls: TlsConfig) -> NodeConfig {
@@ -56,7 +57,7 @@ impl SingleNode {
 
     /// Like `client`, with another name for the node's address.
     pub fn client_at(&self, address: &str) -> ClientBuilder {
-        Client::builder().endpoints([address]).timeout(WAIT_MAX)
+        patient(Client::builder()).endpoints([address])
     }
 
     /// Returns the root credentials of a node that verifies signatures.

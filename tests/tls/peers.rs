@@ -8,6 +8,7 @@ use chainfire::client::Client;
 use chainfire::config::{NodeConfig, TlsConfig};
 use chainfire::node::Node;
 use chainfire::rpc::peer::ForwardedWrite;
+use chainfire::testing::patient;
 use chainfire::types::{Operation, OperationResponse, PutRequest};
 use chainfire::wait::{WAIT_MAX, eventually, soon};
 use tokio::time::Instant;
@@ -60,11 +61,10 @@ impl Cluster {
     /// Checks that a client can connect to `node`.
     async fn assert_accepts_client(&self, node: &Node) {
         let identity = self.authority.issue("client", &["client"]);
-        let client = Client::builder()
+        let client = patient(Client::builder())
             .endpoints([node.client_addr().to_string()])
             .credentials(&self.key.root_credentials())
-            .tls(self.authority.client_with(identity))
-            .timeout(WAIT_MAX);
+            .tls(self.authority.client_with(identity));
         soon(client.connect()).await.expect("connected");
     }
 }

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::Command;
 
 use chainfire::wait::wait_for;
 use tempfile::TempDir;
 use yaml_rust2::YamlLoader;
 
-use crate::support::launch::{PROGRAM, Process};
+use crate::support::launch::{PROGRAM, Process, patient_command};
+use crate::support::timers::patient_settings;
 use crate::tls::certificates::Authority;
 
 const PODS_MAX: usize = 5;
@@ -93,9 +93,9 @@ impl StatefulSet {
     }
 
     fn launch(&self, pod: usize) -> Process {
-        let settings = self.localize(pod, &self.settings);
+        let settings = patient_settings(&self.localize(pod, &self.settings));
         fs::write(self.volume(pod, "config/node.toml"), settings).expect("written");
-        let mut command = Command::new(PROGRAM);
+        let mut command = patient_command(PROGRAM);
         command.args(self.arguments.iter().map(|argument| self.localize(pod, argument)));
         Process::start(&mut command, &self.root.path().join(format!("{pod}.log")))
     }
@@ -123,7 +123,7 @@ impl StatefulSet {
 
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let endpoints = self.running.keys().map(|pod| format!("{}:4601", self.host(*pod)));
-        let output = Command::new(PROGRAM)
+        let output = patient_command(PROGRAM)
             .current_dir(self.root.path())
             .env("CHAINFIRE_ENDPOINTS", endpoints.collect::<Vec<_>>().join(","))
             .env("CHAINFIRE_CREDENTIALS", "keys/root-credentials.toml")

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use chainfire::config::{NodeConfig, TlsConfig};
 use chainfire::wait::{eventually, soon};
@@ -11,7 +10,7 @@ use tokio::net::TcpStream;
 
 use super::certificates::{Authority, section};
 use super::nodes::config;
-use crate::support::launch::{PROGRAM, Process};
+use crate::support::launch::{PROGRAM, Process, patient_command};
 use crate::support::ports::free_addresses;
 
 async fn metrics(config: &NodeConfig) -> String {
@@ -26,7 +25,7 @@ async fn metrics(config: &NodeConfig) -> String {
 /// Writes `config` to `path`, and starts a node with it.
 fn launch(config: &NodeConfig, path: &Path) -> Process {
     fs::write(path, toml::to_string(config).expect("serialisable")).expect("written");
-    let mut command = Command::new(PROGRAM);
+    let mut command = patient_command(PROGRAM);
     Process::start(command.args(["serve", "--config"]).arg(path), &path.with_extension("log"))
 }
 
@@ -75,7 +74,7 @@ fn a_check_beside_a_running_node_reads_the_files_and_creates_nothing() {
         let path = files.path().join("checked.toml");
         change(&mut config);
         fs::write(&path, toml::to_string(&config).expect("serialisable")).expect("written");
-        let mut command = Command::new(PROGRAM);
+        let mut command = patient_command(PROGRAM);
         command.env_remove("CHAINFIRE_LOG").args(["serve", "--check", "--config"]).arg(&path);
         let output = command.output().expect("it runs");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
@@ -118,7 +117,7 @@ fn a_check_refuses_a_path_of_the_wrong_kind() {
     ] {
         let path = files.path().join("checked.toml");
         fs::write(&path, &setting).expect("written");
-        let mut command = Command::new(PROGRAM);
+        let mut command = patient_command(PROGRAM);
         command.env_remove("CHAINFIRE_LOG").args(["serve", "--check", "--config"]).arg(&path);
         let output = command.output().expect("it runs");
         let said = String::from_utf8_lossy(&output.stderr);
@@ -182,7 +181,7 @@ fn a_repairing_node_tells_only_clients_with_a_certificate() {
     let key = text(&identity.key);
     let tls = ["--tls-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
     let chainfire = |tls: &[&str], command: &str| {
-        let output = Command::new(PROGRAM)
+        let output = patient_command(PROGRAM)
             .args(["--endpoints", &address.to_string(), "--credentials", "none"])
             .args(tls)
             .arg(command)

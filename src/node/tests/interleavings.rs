@@ -52,6 +52,7 @@ async fn members_that_are_trusted_again_replace_a_silent_leader() {
     let mut nodes = Vec::new();
     for (id, directory) in (2..).zip(&directories[1..]) {
         let mut config = NodeConfig::for_test(directory.path());
+        config.raft = crate::config::RaftConfig::default();
         // openraft's own timer then starts no election for 35 s.
         config.raft.round_trip_max_ms = 10_000;
         config.raft.quorum_loss_probe_interval_ms = 40_000;

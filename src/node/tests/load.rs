@@ -56,7 +56,13 @@ async fn every_member_reports_its_load() {
 async fn limits_change_while_the_node_runs() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path(), "first", COMMAND_FORMAT_VERSION, None).await;
-    let client = node.client().await.expect("connected");
+    let client = node
+        .client_builder()
+        .connect_timeout(WAIT_MAX)
+        .timeout(WAIT_MAX)
+        .connect()
+        .await
+        .expect("connected");
     let settings = "[[client_limits]]\nclient = \"127.0.0.1\"\nbytes_per_second = 1\n";
     node.apply_limits(&NodeConfig::from_toml(settings).expect("valid"));
     let put = || client.put("key", vec![0; 100_000]).into_future();

@@ -3,13 +3,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 
 use super::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, chainfire, cluster_key_file, dump, root_credentials};
-use crate::support::launch::PROGRAM;
+use crate::support::launch::{PROGRAM, patient_command};
 
 /// Returns a node with a few keys, and an empty directory for files.
 async fn filled() -> (Cluster, tempfile::TempDir) {
@@ -79,7 +78,7 @@ async fn a_wrong_cluster_key_and_a_full_disk_leave_nothing_behind() {
 
         let command = [command, &["--cluster-key", text(cluster_key_file())]].concat();
         let limited = ["-c", r#"trap "" XFSZ; ulimit -f 128; exec "$0" "$@""#, PROGRAM];
-        let full = Command::new("sh").args(limited).args(&command).output().expect("a shell");
+        let full = patient_command("sh").args(limited).args(&command).output().expect("a shell");
         let errors = String::from_utf8_lossy(&full.stderr);
         assert_eq!(full.status.code(), Some(1), "{errors}");
         assert!(errors.contains(text(&output)), "{errors}");

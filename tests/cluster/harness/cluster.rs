@@ -1,9 +1,9 @@
 //! A cluster of node processes.
 
 use std::path::Path;
-use std::time::Duration;
 
-use chainfire::client::{Client, Error};
+use chainfire::client::{Client, ClientBuilder, Error};
+use chainfire::testing::patient;
 use chainfire::types::NodeStatus;
 use chainfire::wait::{WAIT_MAX, eventually};
 use tempfile::TempDir;
@@ -36,6 +36,12 @@ impl Cluster {
             node.set_initial_cluster(&pairs.join(","));
         }
         Self { nodes, directory }
+    }
+
+    /// Calls [`Node::use_default_timers`] for every node.
+    pub fn with_default_timers(mut self) -> Self {
+        self.nodes.iter_mut().for_each(Node::use_default_timers);
+        self
     }
 
     /// Starts every node and waits until all of them serve.
@@ -92,37 +98,38 @@ impl Cluster {
         addresses.join(",")
     }
 
-    /// A client of the whole cluster.
+    /// A client of the whole cluster. It resends no request for being slow, because a rejection after
+    /// a timed-out attempt would leave the outcome unknown.
     pub fn client(&self) -> Client {
-        let endpoints = self.nodes.iter().map(|node| node.client.to_string());
-        let client = Client::builder()
-            .endpoints(endpoints)
-            .credentials(&root_credentials())
-            .timeout(WAIT_MAX)
-            .build();
-        client.expect("the addresses are valid")
+        patient(builder(&self.nodes)).build().expect("the addresses are valid")
     }
 
-    /// Returns a client that resends no write for being slow. A rejection after a timed-out attempt
-    /// would leave the outcome unknown.
+    /// The same as [`client`](Self::client).
     pub fn patient_client(&self) -> Client {
-        let client = Client::builder()
-            .endpoints(self.nodes.iter().map(|node| node.client.to_string()))
-            .credentials(&root_credentials())
-            .timeout(Duration::from_secs(60))
-            .attempt_timeout(Duration::from_secs(60));
-        client.build().expect("the addresses are valid")
+        self.client()
+    }
+
+    /// A client of the whole cluster that leaves a silent node as soon as a user's client would.
+    pub fn failover_client(&self) -> Client {
+        builder(&self.nodes).timeout(WAIT_MAX).build().expect("the addresses are valid")
     }
 
     /// A client that uses only the node at `index` and does not follow the leader.
     pub fn client_of(&self, index: usize) -> Client {
-        client_of(&self.nodes[index], WAIT_MAX)
+        let builder = patient(builder(&self.nodes[index..=index]));
+        builder.follow_leader(false).build().expect("the address is valid")
     }
 
-    /// Returns the status of the node at `index`, or `None` if it does not respond within 2
-    /// seconds.
+    /// Returns the status of the node at `index`, or `None` if it is down or paused, or refuses. A slow
+    /// node is waited for.
     pub async fn status_of(&self, index: usize) -> Option<NodeStatus> {
-        client_of(&self.nodes[index], Duration::from_secs(2)).cluster().status().await.ok()
+        let node = &self.nodes[index];
+        if !node.is_running() || node.is_paused() {
+            return None;
+        }
+        // Unlike `status`, this makes a single attempt.
+        let (_, status) = self.client_of(index).cluster().status_of_each().await.remove(0);
+        status.ok()
     }
 
     /// Waits for a leader that a majority of the nodes agrees on, and returns its index.
@@ -141,9 +148,6 @@ impl Cluster {
         let mut index_by_id = std::collections::HashMap::new();
         let mut reported_leaders = Vec::new();
         for index in 0..self.nodes.len() {
-            if !self.nodes[index].is_running() {
-                continue;
-            }
             if let Some(status) = self.status_of(index).await {
                 index_by_id.insert(status.node_id, index);
                 reported_leaders.extend(status.leader_id);
@@ -169,14 +173,9 @@ impl Cluster {
     }
 }
 
-fn client_of(node: &Node, timeout: Duration) -> Client {
-    let client = Client::builder()
-        .endpoints([node.client.to_string()])
-        .credentials(&root_credentials())
-        .follow_leader(false)
-        .timeout(timeout)
-        .build();
-    client.expect("the address is valid")
+fn builder(nodes: &[Node]) -> ClientBuilder {
+    let endpoints = nodes.iter().map(|node| node.client.to_string());
+    Client::builder().endpoints(endpoints).credentials(&root_credentials())
 }
 
 /// Reads all key-value pairs at one revision.

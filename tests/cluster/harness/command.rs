@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use super::keys::root_credentials_file;
+use crate::support::launch::{PROGRAM, patient_command};
 
 /// Runs `chainfire` with these arguments and no standard input.
 pub fn chainfire(arguments: &[&str]) -> Output {
@@ -30,7 +31,7 @@ pub fn chainfire_with_input(arguments: &[&str], input: &[u8]) -> Output {
 
 /// Builds a `chainfire` command with these arguments and root's credentials.
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_chainfire"));
+    let mut command = patient_command(PROGRAM);
     command
         .args(arguments)
         .env_remove("CHAINFIRE_ENDPOINTS")

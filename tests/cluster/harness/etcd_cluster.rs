@@ -1,5 +1,6 @@
 //! Members of `chainfire etcd`, with a proxy in front of each peer port and failpoints to hold them at.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
@@ -12,6 +13,7 @@ use super::{
 };
 use crate::support::grpc::Etcd;
 use crate::support::launch::{Process, after_shell};
+use crate::support::timers::patient_settings;
 
 /// The password of the user root, once authentication is enabled.
 pub const ROOT_PASSWORD: &str = "secret";
@@ -31,7 +33,17 @@ pub struct EtcdCluster {
 impl EtcdCluster {
     /// Starts one member for each shell command, such as `ulimit -n 1024`, which runs before it.
     pub async fn start(setups: &[&str], flags: &[&str]) -> Self {
+        Self::start_with_settings(setups, flags, &patient_settings("")).await
+    }
+
+    /// Like [`start`](Self::start), for a test of the default timers. See [`Node::use_default_timers`].
+    pub async fn start_with_default_timers(setups: &[&str], flags: &[&str]) -> Self {
+        Self::start_with_settings(setups, flags, "").await
+    }
+
+    async fn start_with_settings(setups: &[&str], flags: &[&str], settings: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
+        fs::write(directory.path().join("settings.toml"), settings).expect("written");
         let mut ports = Vec::new();
         for _ in setups {
             let peer = free_address();
@@ -58,6 +70,8 @@ impl EtcdCluster {
             command.arg(format!("--listen-client-urls=http://{client}"));
             command.arg(format!("--listen-peer-urls=http://{peer}"));
             command.arg(format!("--initial-advertise-peer-urls=http://{}", proxy.address));
+            // A flag that is repeated takes its last value, so a test can give a file of its own.
+            command.arg("--chainfire-config=settings.toml");
             command.args(["--initial-cluster", &initial_cluster]).args(flags);
             holds.attach_to(&mut command);
             let process =

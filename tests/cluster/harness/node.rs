@@ -4,12 +4,14 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use chainfire::wait::eventually;
 
 use super::keys::cluster_key_file;
 use crate::support::launch::{self, Process, show_log_on_failure};
 use crate::support::ports::free_address;
+use crate::support::timers::patient_settings;
 
 /// One node. Its process is killed when this is dropped; its directory stays with the cluster.
 pub struct Node {
@@ -32,7 +34,10 @@ pub struct Node {
     command: Option<Vec<String>>,
     working_directory: Option<PathBuf>,
     environment: Vec<(String, String)>,
-    config: Option<PathBuf>,
+    /// The settings of its configuration file, without the long timeouts.
+    settings: String,
+    has_default_timers: bool,
+    is_paused: AtomicBool,
     /// The limit on its virtual memory, in bytes.
     pub address_space: Option<u64>,
     process: Option<Process>,
@@ -57,7 +62,9 @@ impl Node {
             command: None,
             working_directory: None,
             environment: Vec::new(),
-            config: None,
+            settings: String::new(),
+            has_default_timers: false,
+            is_paused: AtomicBool::new(false),
             address_space: None,
             process: None,
         }
@@ -142,11 +149,27 @@ impl Node {
         assert!(limited.expect("prlimit is installed").success(), "{limit} for {}", self.name);
     }
 
-    /// Writes the node's configuration file.
+    /// Writes the node's configuration file: these settings, and long timeouts.
     pub fn set_config(&mut self, text: &str) {
+        text.clone_into(&mut self.settings);
+        self.write_config();
+    }
+
+    /// Omits the long timeouts, starting with the next start. A busy machine can then change the
+    /// leader or fail a request at any time.
+    pub fn use_default_timers(&mut self) {
+        self.has_default_timers = true;
+    }
+
+    fn write_config(&self) -> PathBuf {
         let path = self.log.with_extension("toml");
+        let text = if self.has_default_timers {
+            self.settings.clone()
+        } else {
+            patient_settings(&self.settings)
+        };
         fs::write(&path, text).expect("a writable directory");
-        self.config = Some(path);
+        path
     }
 
     /// The process ID of the running node.
@@ -194,9 +217,10 @@ impl Node {
         if let Some(directory) = &self.working_directory {
             command.current_dir(directory);
         }
-        if let Some(config) = &self.config {
-            command.arg("--config").arg(config);
+        if command.get_args().all(|argument| argument != "--config") {
+            command.arg("--config").arg(self.write_config());
         }
+        self.is_paused = AtomicBool::new(false);
         command.stdin(Stdio::null());
         self.process = Some(Process::start_logging_to(&mut command, &self.log, log));
     }
@@ -253,11 +277,18 @@ impl Node {
     /// Pauses the process with SIGSTOP.
     pub fn pause(&self) {
         self.process().signal("STOP");
+        self.is_paused.store(true, Ordering::Relaxed);
     }
 
     /// Resumes the process with SIGCONT.
     pub fn resume(&self) {
         self.process().signal("CONT");
+        self.is_paused.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the test has paused the process.
+    pub fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Relaxed)
     }
 
     /// Returns the node's standard error from all of its runs.

@@ -213,8 +213,8 @@ async fn a_health_watch_that_is_opened_without_a_quorum_reports_its_return() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn an_idle_cluster_interrupts_no_stream() {
-    let fixture = FaultFixture::start().await;
+async fn an_idle_cluster_interrupts_no_stream_in_real_time() {
+    let fixture = FaultFixture::start_on(Cluster::new(3).with_default_timers()).await;
     let client = fixture.cluster.client_of(fixture.leader);
     let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.victim]).await;
     let mut watch = watch(&etcd.with("hasleader", "true")).await;

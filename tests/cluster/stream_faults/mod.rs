@@ -38,7 +38,10 @@ struct FaultFixture {
 
 impl FaultFixture {
     async fn start() -> Self {
-        let mut cluster = Cluster::new(3);
+        Self::start_on(Cluster::new(3)).await
+    }
+
+    async fn start_on(mut cluster: Cluster) -> Self {
         let directory = cluster.directory().to_owned();
         let mut proxies = Vec::new();
         let mut holds = Vec::new();

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use chainfire::Client;
 use chainfire::auth::{ClusterKey, Credentials};
 use chainfire::client::{Error, Failure};
+use chainfire::testing::patient;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::{refused, run_ok, text};
@@ -23,7 +24,7 @@ fn with_own_key_file(count: usize) -> (Cluster, PathBuf) {
 
 fn client(cluster: &Cluster, credentials: &Credentials) -> Client {
     let endpoints = cluster.nodes.iter().map(|node| node.client.to_string());
-    let builder = Client::builder().endpoints(endpoints).credentials(credentials);
+    let builder = patient(Client::builder()).endpoints(endpoints).credentials(credentials);
     builder.follow_leader(false).build().expect("valid addresses")
 }
 

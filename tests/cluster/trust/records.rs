@@ -5,6 +5,7 @@ use std::fs;
 
 use chainfire::Client;
 use chainfire::auth::Credentials;
+use chainfire::testing::patient;
 use chainfire::wait::eventually;
 
 use crate::cluster::backup::{refused, run_ok, text};
@@ -54,7 +55,8 @@ async fn a_hello_cannot_forge_a_log_line() {
         Credentials { access_key_id: forged.clone(), ..root_credentials() },
         Credentials { cluster_name: forged, ..root_credentials() },
     ] {
-        let builder = Client::builder().endpoints([cluster.endpoints()]).credentials(&credentials);
+        let builder =
+            patient(Client::builder()).endpoints([cluster.endpoints()]).credentials(&credentials);
         builder.connect().await.expect_err("refused");
     }
     cluster.nodes[0].wait_logged("FORGED").await;

@@ -154,7 +154,7 @@ pub(super) struct PeerServer {
 
 impl PeerServer {
     pub(super) async fn start(identity: Identity) -> Self {
-        Self::at("127.0.0.1:0", identity).await
+        Self::at(&crate::ports::free_address().to_string(), identity).await
     }
 
     pub(super) async fn at(address: &str, identity: Identity) -> Self {

@@ -11,6 +11,7 @@ use crate::rpc::server::ListenerLimits;
 use crate::rpc::transport::{call_context, frame_of};
 use crate::service::Admission;
 use crate::types::RequestError;
+use crate::wait::{WAIT_MAX, pace_clock};
 
 /// Waits until the other end has closed, and returns the bytes that it sent.
 async fn closed(stream: &mut TcpStream) -> Vec<u8> {
@@ -42,8 +43,9 @@ async fn another_protocol_is_closed_immediately_without_a_response() {
     server.counts.reaches("client unexpected_tls", 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_connection_is_closed_after_the_handshake_timeout() {
+    pace_clock();
     let handshake_timeout = Duration::from_millis(50);
     let limits = ListenerLimits { handshake_timeout, ..ListenerLimits::clients() };
     let server = EchoServer::with(limits, Admission::new(10, 1 << 20)).await;
@@ -57,16 +59,17 @@ async fn a_silent_connection_is_closed_after_the_handshake_timeout() {
     assert_eq!(server.counts.of("client timeout"), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn an_idle_connection_is_closed_after_the_idle_timeout() {
+    pace_clock();
     let idle_timeout = Duration::from_millis(100);
     let limits = ListenerLimits { idle_timeout, ..ListenerLimits::clients() };
     let server = EchoServer::with(limits, Admission::new(10, 1 << 20)).await;
     let good = server.connect().await;
     let mut silent = server.raw().await;
     // A call in flight keeps its connection open past the timeout.
-    let context = call_context(Duration::from_secs(20));
+    let context = call_context(WAIT_MAX);
     let held = tokio::spawn({
         let client = good.client.clone();
         async move { client.write(context, write(super::echo_store::HOLD, 1)).await }
@@ -142,8 +145,9 @@ async fn an_expired_request_is_rejected_without_being_executed() {
     assert_eq!(response.expect("a response"), Err(RequestError::DeadlinePassed));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stuck_handler_times_out_at_the_deadline() {
+    pace_clock();
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let context = call_context(Duration::from_millis(50));
@@ -157,7 +161,7 @@ async fn a_stuck_handler_times_out_at_the_deadline() {
 async fn a_panicking_handler_fails_only_its_call() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
-    let context = call_context(Duration::from_secs(10));
+    let context = call_context(WAIT_MAX);
     let response = soon(good.client.write(context, write(PANIC, 1))).await;
     assert!(matches!(response, Err(tarpc::client::RpcError::Server(_))), "{response:?}");
     is_served(&good).await;
@@ -169,7 +173,7 @@ async fn a_panicking_handler_fails_only_its_call() {
 async fn a_dropped_call_is_cancelled() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
-    let call = good.client.write(call_context(Duration::from_secs(20)), write(NEVER, 1));
+    let call = good.client.write(call_context(WAIT_MAX), write(NEVER, 1));
     tokio::select! {
         response = call => panic!("{response:?}"),
         () = server.counts.reaches("held", 1) => {}

@@ -13,7 +13,7 @@ use crate::rpc::transport::{StoreConnection, call_context, frame_of};
 use crate::service::Admission;
 use crate::types::{CompactRequest, Operation, RequestError};
 
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = crate::wait::WAIT_MAX;
 
 fn hold(connection: &StoreConnection) -> tokio::task::JoinHandle<Result<(), RequestError>> {
     let client = connection.client.clone();

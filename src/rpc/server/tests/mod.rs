@@ -19,10 +19,10 @@ use crate::rpc::server::REFUSAL_REASONS;
 use crate::rpc::transport::Identity;
 use crate::service::{CallerRefused, RequestObserver};
 use crate::types::{ClusterId, StartClaim};
-use crate::wait::{eventually, soon};
+use crate::wait::{WAIT_MAX, eventually, soon};
 
 /// Nothing in these tests takes longer than this unless it is broken.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = WAIT_MAX;
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
 const IDENTITY: Identity =

@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::echo_peer::PeerServer;
 use super::{CLUSTER, Counts, IDENTITY, eventually, soon};
+use crate::ports::free_address;
 use crate::rpc::peer::{
     AppendRequest, AppendResponse, PeerCallError, PeerConnections, PeerDialer, PeerObserver,
     PeerRefusal, SnapshotChunk, VoteRequest,
@@ -18,11 +19,12 @@ use crate::rpc::peer::{
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::rpc::transport::{Hello, Identity, Lane, accept, frame_of};
 use crate::types::{LogEntry, LogEntryPayload, LogId, NodeId, StartClaim, Vote};
+use crate::wait::{WAIT_MAX, pace_clock};
 
 const SELF: Identity =
     Identity { cluster_id: CLUSTER, node_id: 2, incarnation: 22, claim: StartClaim::NONE };
 const VOTE: Vote = Vote { term: 1, node_id: 2, committed: true };
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = WAIT_MAX;
 /// A timeout that is too short for a call to probe the connection.
 const BEFORE_PROBE: Duration = Duration::from_millis(400);
 const SHORT: Duration = Duration::from_millis(200);
@@ -134,9 +136,7 @@ async fn many_calls_at_once_share_one_attempt_to_connect() {
 
 #[tokio::test]
 async fn a_stopped_peer_is_unreachable_until_it_starts() {
-    let reserved = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = reserved.local_addr().expect("bound").to_string();
-    drop(reserved);
+    let address = free_address().to_string();
     let control = connections().peer(1, &address, Lane::Control);
     for _ in 0..50 {
         // Most of these fall into the backoff after the first.
@@ -150,9 +150,7 @@ async fn a_stopped_peer_is_unreachable_until_it_starts() {
 
 #[tokio::test]
 async fn a_call_reaches_a_peer_that_has_just_started_if_the_backoff_was_ended() {
-    let reserved = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = reserved.local_addr().expect("bound").to_string();
-    drop(reserved);
+    let address = free_address().to_string();
     let control = connections().peer(1, &address, Lane::Control);
     // These failures lead to the longest backoff.
     for _ in 0..5 {
@@ -224,8 +222,9 @@ async fn a_node_that_lost_its_data_is_not_recognised() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_that_are_not_answered_in_time_are_lost_and_the_connection_stays() {
+    pace_clock();
     let server = PeerServer::start(IDENTITY).await;
     let lane = connections().peer(1, &server.address, Lane::Append);
     let error = soon(lane.append(append(1), SHORT)).await.expect_err("never answered");
@@ -261,8 +260,9 @@ async fn stalled_on_append(control_address: String) -> (String, tokio::task::Joi
     (address, task)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lane_whose_peer_stops_reading_is_bounded_and_delays_no_other() {
+    pace_clock();
     let server = PeerServer::start(IDENTITY).await;
     let (address, unread) = stalled_on_append(server.address.clone()).await;
     let connections = connections();

@@ -10,7 +10,7 @@ use super::echo_store::{EchoServer, HOLD, NEVER, is_served, write};
 use super::soon;
 use crate::rpc::transport::call_context;
 
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = crate::wait::WAIT_MAX;
 
 #[tokio::test]
 async fn requests_in_flight_are_answered_and_then_everything_is_closed() {
