@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chainfire::auth::{CLIENT_SERVICE, Scope, SecretKey, Signer, SigningKey};
-use chainfire::rpc::transport::{Guard, Hello, Identity, SessionKeys, accept, greet_signed};
+use chainfire::rpc::transport::{Guard, Hello, Identity, SessionKeys, accept, greet};
 use chainfire::types::{ClusterId, Principal, StartClaim};
 use libfuzzer_sys::fuzz_target;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -103,7 +103,7 @@ async fn client(mut socket: DuplexStream) -> bool {
         access_key_id: "K".to_owned(),
         nonce: [7; 32],
     };
-    greet_signed(&mut socket, &hello, Arc::new(signer), WAIT).await.is_ok()
+    greet(&mut socket, &hello, Some(Arc::new(signer)), WAIT).await.is_ok()
 }
 
 /// Runs the node's handshake on `socket`, and returns whether it accepted the client.

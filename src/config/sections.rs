@@ -325,7 +325,7 @@ impl Default for LimitsConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsConfig {
-    /// TLS for native clients; plain text if absent.
+    /// TLS for native clients. Their protocol is encrypted without it too.
     pub client: Option<TlsSection>,
     /// Mutual TLS between members; requires `ca`.
     pub peer: Option<TlsSection>,

@@ -19,6 +19,10 @@ impl TlsClient {
         match *self {}
     }
 
+    pub(crate) fn verifies_servers(&self) -> bool {
+        match *self {}
+    }
+
     /// Never called.
     pub async fn connect(&self, _: TcpStream, _: &str) -> Result<TlsStream, TlsError> {
         match *self {}

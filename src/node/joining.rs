@@ -332,7 +332,7 @@ impl From<ConnectError> for ContactError {
 fn is_final(error: &HandshakeError) -> bool {
     match error {
         HandshakeError::Refused(refusal) => !refusal.is_transient(),
-        HandshakeError::Socket(_) | HandshakeError::Timeout => false,
+        HandshakeError::Socket(_) | HandshakeError::Timeout | HandshakeError::Downgraded => false,
         // A member that restarts, or a proxy without a backend, also closes the connection.
         HandshakeError::Tls(TlsError::NotTls | TlsError::Socket(_)) => false,
         HandshakeError::NotChainfire

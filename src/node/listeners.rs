@@ -85,20 +85,22 @@ impl Listeners {
         })
     }
 
-    /// Warns about each listener that accepts unencrypted connections from other machines.
-    pub(super) fn warn_of_clear_text(&self, metrics: &NodeMetrics) {
+    /// Reports each listener that other machines can reach without TLS, and warns about those whose
+    /// protocols have no encryption of their own.
+    pub(super) fn warn_of_clear_text(&self, config: &NodeConfig, metrics: &NodeMetrics) {
         let peers = self.more_peers.iter().find(|peer| peer.is_clear_text());
         let etcd = self.etcd.iter().find(|etcd| etcd.is_clear_text()).or(self.etcd.first());
+        // Under `chainfire etcd`, the peer port also carries the cluster key and the takeover.
         let listeners = [
-            ("client", Some(&self.client)),
-            ("peer", peers.or(Some(&self.peer))),
-            ("http", Some(&self.http)),
-            ("etcd", etcd),
+            ("client", Some(&self.client), false),
+            ("peer", peers.or(Some(&self.peer)), config.etcd_mode.is_some()),
+            ("http", Some(&self.http), true),
+            ("etcd", etcd, true),
         ];
-        for (name, listener) in listeners {
+        for (name, listener, needs_tls) in listeners {
             let Some(listener) = listener else { continue };
             metrics.clear_text(name, listener.is_clear_text());
-            if listener.is_clear_text() {
+            if needs_tls && listener.is_clear_text() {
                 tracing::warn!(
                     listener = name,
                     address = %listener.local_addr(),

@@ -9,7 +9,7 @@ use chainfire::ports::free_address;
 use chainfire::rpc::api::{StoreRequest, StoreResponse, WriteRequest};
 use chainfire::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use chainfire::rpc::transport::{
-    AuthenticatedFrames, FrameLimits, Hello, Identity, PassThrough, ServerTransport, accept,
+    AuthenticatedFrames, FrameLimits, Hello, Identity, ServerTransport, accept,
 };
 use chainfire::types::limits::SESSION_ANSWERS_MAX;
 use chainfire::types::{
@@ -279,12 +279,13 @@ async fn serve(mut stream: TcpStream, number: u64, node: Arc<Inner>) {
         incarnation: 1,
         claim: StartClaim::NONE,
     };
-    if accept(&mut stream, identity, None, WAIT_MAX, |_: &Hello| Ok(())).await.is_err() {
+    let Ok(accepted) = accept(&mut stream, identity, None, WAIT_MAX, |_: &Hello| Ok(())).await
+    else {
         return;
-    }
+    };
     stream.set_nodelay(true).unwrap();
     let limits = FrameLimits { incoming_bytes_max: FRAME_BYTES, outgoing_bytes_max: FRAME_BYTES };
-    let frames = AuthenticatedFrames::new(stream, PassThrough::new(), limits);
+    let frames = AuthenticatedFrames::new(stream, accepted.authenticator, limits);
     let transport: ServerTransport<_, StoreRequest, StoreResponse> = ServerTransport::new(frames);
     let disconnect = Arc::new(Notify::new());
     let service = Service { node: Arc::clone(&node), disconnect: Arc::clone(&disconnect) };

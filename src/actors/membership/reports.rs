@@ -8,14 +8,12 @@ use futures_util::stream::FuturesUnordered;
 
 use super::handle::MembershipHandle;
 use crate::clock;
-use crate::diagnosis::recent_log_commit;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
 use crate::types::load::{
     LoadDetails, LoadRequest, MemberLoad, MemberReport, NoLoad, NodeLoad, NodeLoadReport,
-    knows_load_details,
 };
 use crate::types::member_health::NodeHealth;
-use crate::types::observations::{NodeDetails, knows_details};
+use crate::types::observations::NodeDetails;
 use crate::types::{Member, MemberRole, NodeError, NodeId, NodeStatus, RateSample};
 
 /// The extra time for a call about load, which matters most when a member is overloaded.
@@ -68,7 +66,8 @@ impl MembershipHandle {
         let Some(member) = self.members().into_iter().find(|it| it.id == status.node_id) else {
             return Some(NodeDetails::default());
         };
-        let fetched = fetch_details(&self.peer(&member)?, status).await;
+        let peer = self.peer(&member)?;
+        let fetched = peer.details(peer.quick_limit() + PROBE_DELAY).await;
         Some(fetched.unwrap_or_else(|error| NodeDetails {
             failure: Some(error.to_string()),
             ..NodeDetails::default()
@@ -132,32 +131,12 @@ impl MembershipHandle {
     }
 }
 
-/// Asks for the details only if the peer's status shows that it knows that call.
 async fn fetch_load(
     peer: &PeerConnection,
     request: &LoadRequest,
 ) -> Result<(NodeLoad, Option<LoadDetails>), PeerCallError> {
-    let limit = peer.quick_limit() + OVERLOADED_DELAY;
-    match peer.status(limit).await {
-        Ok(status) if knows_load_details(&status) => {
-            let report = peer.load_report(request.clone(), limit).await?;
-            Ok((report.load, Some(report.details)))
-        }
-        Err(error) if !error.is_response() => Err(error),
-        _ => Ok((peer.load(request.clone(), limit).await?, None)),
-    }
-}
-
-/// A peer of release 0.6 reports only the speed of its disk.
-async fn fetch_details(
-    peer: &PeerConnection,
-    status: &NodeStatus,
-) -> Result<NodeDetails, PeerCallError> {
-    if knows_details(status) {
-        return peer.details(peer.quick_limit() + PROBE_DELAY).await;
-    }
-    let log_commit_p99 = recent_log_commit(&peer.rates(peer.quick_limit()).await?);
-    Ok(NodeDetails { log_commit_p99, ..NodeDetails::default() })
+    let report = peer.load_report(request.clone(), peer.quick_limit() + OVERLOADED_DELAY).await?;
+    Ok((report.load, Some(report.details)))
 }
 
 fn no_load(error: PeerCallError) -> NoLoad {

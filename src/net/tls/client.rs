@@ -87,6 +87,15 @@ impl TlsClient {
             .is_none_or(|it| it.read().unwrap_or_else(PoisonError::into_inner).contains(address))
     }
 
+    /// Returns whether a server must present a certificate that a CA has signed.
+    pub(crate) fn verifies_servers(&self) -> bool {
+        match &self.state.source {
+            ClientFiles::Files(_) => true,
+            #[cfg(feature = "server")]
+            ClientFiles::EtcdPeer(files) => files.ca.is_some(),
+        }
+    }
+
     /// Sets whether one address may be reached without TLS. Has no effect if all addresses may.
     #[cfg(feature = "server")]
     pub(crate) fn set_plain(&self, address: &str, is_allowed: bool) {

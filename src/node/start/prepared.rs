@@ -68,7 +68,7 @@ impl Prepared {
             Some(listeners) => listeners,
             None => Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?,
         };
-        listeners.warn_of_clear_text(&metrics);
+        listeners.warn_of_clear_text(&config, &metrics);
         let addresses = listeners.addresses();
         let join_options =
             joining::join_options(cluster_key.as_ref(), certificates.to_members.clone());

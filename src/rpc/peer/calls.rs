@@ -28,7 +28,7 @@ use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::types::access::RevisionSpan;
-use crate::types::load::{LoadRequest, NodeLoad, NodeLoadReport};
+use crate::types::load::{LoadRequest, NodeLoadReport};
 use crate::types::member_health::NodeHealth;
 use crate::types::observations::NodeDetails;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
@@ -282,9 +282,7 @@ calls! {
     /// Returns the latest revisions of the peer's access tables that are the same for etcd.
     revision_span() -> RevisionSpan;
     /// Has the peer execute a request about load.
-    load(request: LoadRequest) -> NodeLoad;
-    /// Like `load`, with details. A peer of release 0.6 would close the connection.
     load_report(request: LoadRequest) -> NodeLoadReport;
-    /// Returns the evidence for a diagnosis. A peer of release 0.6 would close the connection.
+    /// Returns the evidence for a diagnosis.
     details() -> NodeDetails;
 }

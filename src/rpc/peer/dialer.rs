@@ -29,7 +29,7 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(50);
 /// TCP, TLS and the handshake take four round trips; the fifth is a margin.
 const CONNECT_ROUND_TRIPS: u32 = 5;
 /// The prefixes of the versions that pass the handshake, but are older than the previous release.
-const OUTDATED_RELEASES: [&str; 2] = ["0.4.", "0.5."];
+const OUTDATED_RELEASES: [&str; 3] = ["0.4.", "0.5.", "0.6."];
 
 /// Why there is no connection to a peer.
 #[derive(Debug, thiserror::Error)]
@@ -261,7 +261,7 @@ impl PeerDialer {
     }
 
     /// Returns whether a peer reports an outdated release. Neither the handshake nor the command
-    /// format distinguishes 0.5 from 0.6, so this takes a round trip.
+    /// format distinguishes 0.6 from 0.7, so this takes a round trip.
     async fn is_outdated(&self, peer: &PeerClient) -> bool {
         let wait = self.connect_timeout();
         let Ok(Ok(Ok(status))) = timeout(wait, peer.status(call_context(wait))).await else {

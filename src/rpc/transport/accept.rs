@@ -6,16 +6,18 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::encryption::{FrameCipher, KeyExchange, KeyShare, Side};
 use super::frame_authenticator::{
-    Dates, FrameAuthError, FrameAuthenticator, PassThrough, ResponderAuthenticator, SessionKeys,
+    Dates, FrameAuthError, FrameAuthenticator, Responder, SessionKeys, Signatures,
 };
 use super::handshake::{
-    HandshakeError, HandshakeResponse, Hello, Identity, NodeInfo, PEER_PROTOCOL_VERSION_MIN,
-    PROTOCOL_VERSION, Proof, Received, body_of, decode_hello, decode_proof, encode, receive,
+    DOWNGRADE_MARK, ENCRYPTION_VERSION, HandshakeError, HandshakeResponse, Hello, Identity,
+    NodeInfo, PEER_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, Proof, Received, body_of, decode_proof,
+    encode, encode_with_share, receive, send,
 };
 use super::refusal::HandshakeRefusal;
-use crate::auth::session::{FrameSigner, ResponseMac, Transcript, server_proof};
-use crate::auth::{NODE_KEY_ID, PEER_SERVICE, Scope, Signature};
+use crate::auth::session::{Channel, FrameSigner, ResponseMac, Transcript, server_proof};
+use crate::auth::{NODE_KEY_ID, PEER_SERVICE, Scope, Signature, SigningKey};
 use crate::clock;
 use crate::entropy;
 use crate::types::Principal;
@@ -122,7 +124,7 @@ impl Greeting {
 
     /// Returns whether it comes from a client rather than a peer.
     pub fn is_of_client(&self) -> bool {
-        decode_hello(&self.0.body).is_ok_and(|hello| hello.peer().is_none())
+        self.0.decode_with_share::<Hello>().is_ok_and(|(hello, _)| hello.peer().is_none())
     }
 }
 
@@ -144,22 +146,22 @@ pub async fn accept_greeted<S: AsyncRead + AsyncWrite + Unpin>(
             Some(Greeting(received)) => received,
             None => receive(socket).await?,
         };
-        let checked = check_hello_of(&received, guard, &check_hello);
-        let (hello, signer) = match checked {
+        let checked = match check_hello_of(&received, guard, &check_hello) {
             Ok(checked) => checked,
             Err(refusal) => {
                 send_refusal(socket, received.version, &refusal).await?;
                 return Err(AcceptError::Refused(refusal));
             }
         };
+        let CheckedHello { hello, share, signer } = checked;
+        let encryption = Encryption::for_share(share);
         let Some((guard, access_key_id)) = signer else {
-            send(socket, &encode_at(received.version, &HandshakeResponse::Welcome(node_info)))
-                .await?;
-            let authenticator = PassThrough::new().into();
+            let authenticator = welcome(socket, node_info, &received, encryption).await?;
             return Ok(Accepted { hello, user: None, authenticator });
         };
         let signed = SignedHello { guard, access_key_id, hello: &hello, received: &received };
-        let (user, authenticator) = challenge(socket, node_info, &signed, &check_hello).await?;
+        let (user, authenticator) =
+            challenge(socket, node_info, &signed, encryption, &check_hello).await?;
         Ok(Accepted { hello, user: Some(user), authenticator })
     };
     timeout(wait, exchange).await.unwrap_or(Err(HandshakeError::Timeout.into()))
@@ -174,9 +176,33 @@ struct SignedHello<'a> {
     received: &'a Received,
 }
 
-/// An acceptable hello. With authentication, it comes with the guard and the access key whose
-/// secret the caller must prove.
-type CheckedHello<'a> = (Hello, Option<(&'a Guard, String)>);
+/// An acceptable hello.
+struct CheckedHello<'a> {
+    hello: Hello,
+    /// The caller's key share, if it asks for encryption.
+    share: Option<KeyShare>,
+    /// With authentication, the guard and the access key whose secret the caller must prove.
+    signer: Option<(&'a Guard, String)>,
+}
+
+/// This node's half of the key exchange, with the caller's share. `None` if the caller sent none.
+struct Encryption(Option<(KeyExchange, KeyShare)>);
+
+impl Encryption {
+    fn for_share(theirs: Option<KeyShare>) -> Self {
+        Self(theirs.map(|theirs| (KeyExchange::new(), theirs)))
+    }
+
+    /// Encodes the first response, with this node's share.
+    fn encode(&self, version: u16, response: &HandshakeResponse) -> Vec<u8> {
+        let share = self.0.as_ref().map(|(ours, _)| ours.share());
+        encode_with_share(response_version(version), response, share)
+    }
+
+    fn finish(self, channel: &Channel, key: Option<&SigningKey>) -> Option<FrameCipher> {
+        self.0.map(|(ours, theirs)| ours.finish(Side::Responder, theirs, channel, key))
+    }
+}
 
 fn check_hello_of<'a>(
     received: &Received,
@@ -186,7 +212,8 @@ fn check_hello_of<'a>(
     if received.version > PROTOCOL_VERSION {
         return Err(HandshakeRefusal::NewerProtocol { newest: PROTOCOL_VERSION });
     }
-    let hello = decode_hello(&received.body).map_err(|_| HandshakeRefusal::Malformed)?;
+    let (hello, share) =
+        received.decode_with_share::<Hello>().map_err(|_| HandshakeRefusal::Malformed)?;
     check_hello.check_hello(&hello)?;
     if hello.peer().is_some() && received.version < PEER_PROTOCOL_VERSION_MIN {
         return Err(HandshakeRefusal::OutdatedPeer);
@@ -206,7 +233,7 @@ fn check_hello_of<'a>(
                 return Err(HandshakeRefusal::SignatureRequired);
             }
             check_hello.check_verified(&hello, None)?;
-            return Ok((hello, None));
+            return Ok(CheckedHello { hello, share, signer: None });
         }
     };
     let guard = guard.ok_or(HandshakeRefusal::NotAuthenticated)?;
@@ -218,7 +245,32 @@ fn check_hello_of<'a>(
     if !guard.keys.knows_keys(&access_key_id) {
         return Err(HandshakeRefusal::NotReady);
     }
-    Ok((hello, Some((guard, access_key_id))))
+    Ok(CheckedHello { hello, share, signer: Some((guard, access_key_id)) })
+}
+
+/// Accepts a caller without authentication.
+async fn welcome<S: AsyncWrite + Unpin>(
+    socket: &mut S,
+    node_info: NodeInfo,
+    hello: &Received,
+    encryption: Encryption,
+) -> Result<FrameAuthenticator, HandshakeError> {
+    let version = hello.version;
+    let welcome = encryption.encode(version, &HandshakeResponse::Welcome(node_info));
+    send(socket, &welcome).await?;
+    let transcript =
+        Transcript { version, cluster_name: "", client: &hello.body, server: body_of(&welcome) };
+    let cipher = encryption.finish(&transcript.channel(), None);
+    Ok(FrameAuthenticator::new(version, Signatures::None, cipher))
+}
+
+/// Returns the nonce of a challenge to a caller that speaks `version`.
+fn nonce_for(version: u16) -> [u8; 32] {
+    let mut nonce: [u8; 32] = entropy::draw();
+    if version < ENCRYPTION_VERSION {
+        *nonce.last_chunk_mut().expect("the mark is shorter than a nonce") = DOWNGRADE_MARK;
+    }
+    nonce
 }
 
 /// Lets the caller prove that it has the secret, and proves that this node has it too.
@@ -226,11 +278,12 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     node_info: NodeInfo,
     signed: &SignedHello<'_>,
+    encryption: Encryption,
     check_hello: &impl HandshakePolicy,
 ) -> Result<(SessionUser, FrameAuthenticator), AcceptError> {
     let version = signed.received.version;
-    let challenge =
-        encode_at(version, &HandshakeResponse::Challenge { node_info, nonce: entropy::draw() });
+    let nonce = nonce_for(version);
+    let challenge = encryption.encode(version, &HandshakeResponse::Challenge { node_info, nonce });
     send(socket, &challenge).await?;
     let received = receive(socket).await?;
     let transcript = Transcript {
@@ -239,18 +292,22 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
         client: &signed.received.body,
         server: body_of(&challenge),
     };
+    let channel = transcript.channel();
     let proof = decode_proof(&received.body).ok();
     let checked = proof
         .filter(|_| received.version == version)
         .ok_or(HandshakeRefusal::Malformed)
-        .and_then(|proof| check_proof(signed.guard, &signed.access_key_id, &transcript, &proof))
+        .and_then(|proof| check_proof(signed.guard, &signed.access_key_id, channel, &proof))
         .and_then(|proven| {
-            check_hello.check_verified(signed.hello, Some(&proven.0)).map(|()| proven)
+            check_hello.check_verified(signed.hello, Some(&proven.user)).map(|()| proven)
         });
     match checked {
-        Ok((user, mac, authenticator)) => {
-            send(socket, &encode_at(version, &HandshakeResponse::Confirmed { mac: mac.0 })).await?;
-            Ok((user, authenticator))
+        Ok(Proven { user, key, responder }) => {
+            let Signature(mac) = server_proof(&key, &channel);
+            send(socket, &encode_at(version, &HandshakeResponse::Confirmed { mac })).await?;
+            let signatures = Signatures::Responder(Box::new(responder));
+            let cipher = encryption.finish(&channel, Some(&key));
+            Ok((user, FrameAuthenticator::new(version, signatures, cipher)))
         }
         Err(refusal) => {
             send_refusal(socket, version, &refusal).await?;
@@ -260,13 +317,20 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-/// Checks a proof. Returns the user, the node's own proof, and the authenticator for the frames.
+/// A caller that has proven that it has the secret.
+struct Proven {
+    user: SessionUser,
+    /// The signing key of its proof.
+    key: SigningKey,
+    responder: Responder,
+}
+
 fn check_proof(
     guard: &Guard,
     access_key_id: &str,
-    transcript: &Transcript<'_>,
+    channel: Channel,
     proof: &Proof,
-) -> Result<(SessionUser, Signature, FrameAuthenticator), HandshakeRefusal> {
+) -> Result<Proven, HandshakeRefusal> {
     // A joining node is a client, but it signs with a secret that is derived from the cluster key.
     let is_member = guard.service == PEER_SERVICE || access_key_id == NODE_KEY_ID;
     let dates = if is_member { Dates::Any } else { Dates::Current };
@@ -279,10 +343,8 @@ fn check_proof(
     })?;
     let scope = Scope::new(date, &guard.cluster_name, guard.service);
     let (principal, key) = guard.keys.signing_key(access_key_id, &scope);
-    let channel = transcript.channel();
-    let mac = server_proof(&key, &channel);
     let responses = ResponseMac::new(&key, &channel);
-    let mut signer = FrameSigner::new(channel, scope, key, date);
+    let mut signer = FrameSigner::new(channel, scope, key.clone(), date);
     // The signature is checked first, so that an unknown key takes as long as a known one.
     let is_valid = signer.verify_session(date, &Signature(proof.signature));
     let principal =
@@ -296,21 +358,9 @@ fn check_proof(
         );
     }
     let access_key_id = access_key_id.to_owned();
-    let authenticator = ResponderAuthenticator::new(
-        guard.keys.clone(),
-        access_key_id.clone(),
-        signer,
-        responses,
-        transcript.version,
-        dates,
-    );
-    let user = SessionUser { principal, access_key_id };
-    Ok((user, mac, FrameAuthenticator::Responder(Box::new(authenticator))))
-}
-
-async fn send<S: AsyncWrite + Unpin>(socket: &mut S, message: &[u8]) -> Result<(), HandshakeError> {
-    socket.write_all(message).await?;
-    Ok(socket.flush().await?)
+    let user = SessionUser { principal, access_key_id: access_key_id.clone() };
+    let responder = Responder { keys: guard.keys.clone(), access_key_id, signer, responses, dates };
+    Ok(Proven { user, key, responder })
 }
 
 /// Sends a refusal in a version that the caller can read, and shuts the connection down gracefully.
@@ -326,7 +376,11 @@ async fn send_refusal<S: AsyncWrite + Unpin>(
 
 /// Encodes a response in the caller's version, as far as this release knows it.
 fn encode_at(version: u16, reply: &HandshakeResponse) -> Vec<u8> {
-    encode(version.clamp(1, PROTOCOL_VERSION), reply)
+    encode(response_version(version), reply)
+}
+
+fn response_version(callers: u16) -> u16 {
+    callers.clamp(1, PROTOCOL_VERSION)
 }
 
 /// Refuses a caller after it has sent its hello.
@@ -343,7 +397,8 @@ pub async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rpc::transport::handshake::{MAGIC, encode_handshake_response, greet};
+    use crate::rpc::transport::greet;
+    use crate::rpc::transport::handshake::{MAGIC, encode_handshake_response};
     use crate::types::{ClusterId, StartClaim};
 
     const WAIT: Duration = Duration::from_secs(3);
@@ -355,10 +410,10 @@ mod tests {
         let (mut near, mut far) = tokio::io::duplex(256);
         let hello = Hello::Client { cluster_id: None };
         let (greeted, accepted) = tokio::join!(
-            greet(&mut near, &hello, WAIT),
+            greet(&mut near, &hello, None, WAIT),
             accept(&mut far, IDENTITY, None, WAIT, |_: &Hello| Ok(())),
         );
-        assert_eq!(greeted.expect("welcome"), IDENTITY.into());
+        assert_eq!(greeted.expect("welcome").0, IDENTITY.into());
         assert_eq!(accepted.expect("accepted").hello, hello);
     }
 
@@ -367,7 +422,7 @@ mod tests {
         let (mut near, mut far) = tokio::io::duplex(256);
         let hello = Hello::Client { cluster_id: None };
         let (greeted, refused) = tokio::join!(
-            greet(&mut near, &hello, WAIT),
+            greet(&mut near, &hello, None, WAIT),
             refuse(&mut far, IDENTITY, WAIT, HandshakeRefusal::Full { held: 7 }),
         );
         assert!(matches!(
@@ -435,7 +490,7 @@ mod tests {
             let (dialed, _) =
                 tokio::join!(Box::pin(dial(&address, &peer, None, None, WAIT)), old_node);
             let Err(error @ ConnectError::Handshake { .. }) = dialed else { panic!("not refused") };
-            assert!(error.to_string().contains("run 0.6 on every member first"), "{error}");
+            assert!(error.to_string().contains("run 0.7 on every member first"), "{error}");
         }
     }
 

@@ -7,12 +7,12 @@ use tarpc::client::Config;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::frame_authenticator::{FrameAuthenticator, PassThrough};
+use super::frame_authenticator::FrameAuthenticator;
 use super::frames::{AuthenticatedFrames, FrameLimits};
-use super::greet_signed::greet_signed_in;
+use super::greet::{Offer, greet_with};
 use super::handshake::{
-    HandshakeError, Hello, Identity, NodeInfo, PEER_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN, greet_in,
+    FALLBACK_VERSION_MAX, HandshakeError, Hello, Identity, NodeInfo, PEER_PROTOCOL_VERSION_MIN,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use super::limits::{
     CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT, PEER_CONNECT_TIMEOUT,
@@ -129,7 +129,9 @@ pub(in crate::rpc) async fn dial(
             Err(ConnectError::Handshake {
                 source: HandshakeError::Refused(HandshakeRefusal::NewerProtocol { newest }),
                 ..
-            }) if (PROTOCOL_VERSION_MIN..version).contains(&newest) => version = newest,
+            }) if (PROTOCOL_VERSION_MIN..version).contains(&newest) => {
+                version = newest.min(FALLBACK_VERSION_MAX);
+            }
             outcome => return outcome,
         }
     }
@@ -151,12 +153,8 @@ async fn dial_in(
         Ok(opened) => opened?,
     };
     let left = deadline.saturating_duration_since(Instant::now());
-    let greeted = match credentials {
-        None => greet_in(version, &mut stream, hello, left)
-            .await
-            .map(|node_info| (node_info, FrameAuthenticator::PassThrough(PassThrough::new()))),
-        Some(signer) => greet_signed_in(version, &mut stream, hello, signer, left).await,
-    };
+    let offer = Offer { version, wants_encryption: !tls.is_some_and(TlsClient::verifies_servers) };
+    let greeted = greet_with(offer, &mut stream, hello, credentials, left).await;
     match greeted {
         Ok((node_info, authenticator)) => Ok((stream, node_info, authenticator)),
         Err(source) => {
@@ -288,7 +286,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::rpc::transport::handshake::{HandshakeResponse, encode, receive};
+    use crate::rpc::transport::handshake::{HandshakeResponse, encode_with_share, receive};
     use crate::types::StartClaim;
 
     /// Connects to a node that speaks `newest` at most. Returns the versions offered, and the outcome.
@@ -304,14 +302,18 @@ mod tests {
         let mut offered = Vec::new();
         let node = async {
             while let Ok((mut socket, _)) = listener.accept().await {
-                let version = receive(&mut socket).await.expect("a hello").version;
+                let hello = receive(&mut socket).await.expect("a hello");
+                let version = hello.version;
+                let (_, share) = hello.decode_with_share::<Hello>().expect("a hello");
                 offered.push(version);
                 let response = if version > newest {
                     HandshakeResponse::Refused(HandshakeRefusal::NewerProtocol { newest })
                 } else {
                     HandshakeResponse::Welcome(identity.into())
                 };
-                socket.write_all(&encode(version.min(newest), &response)).await.expect("sent");
+                let share = share.filter(|_| version <= newest);
+                let response = encode_with_share(version.min(newest), &response, share);
+                socket.write_all(&response).await.expect("sent");
             }
         };
         let options = ConnectOptions::default();
@@ -324,13 +326,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_falls_back_to_the_newest_version_that_both_ends_speak() {
-        for (newest, expected) in [(5, &[4][..]), (4, &[4]), (3, &[4, 3]), (2, &[4, 2])] {
+        for (newest, expected) in [(6, &[5][..]), (5, &[5]), (4, &[5, 4]), (3, &[5, 3])] {
             let (offered, outcome) = negotiate(newest).await;
             assert_eq!(offered, expected);
             outcome.expect("connected");
         }
         let (offered, outcome) = negotiate(1).await;
-        assert_eq!(offered, [4]);
+        assert_eq!(offered, [5]);
         assert!(outcome.expect_err("too old").to_string().contains("version 1 at most"));
     }
 }

@@ -2,8 +2,8 @@
 //! to be the next one.
 //!
 //! ```text
-//! from the client:  [sequence: u64][date: u64][signature: 32][body]
-//! from the server:  [mac: 32][body]
+//! from the client:  [sequence: u64][date: u64][signature: 32][cipher's tag: 16][body]
+//! from the server:  [mac: 32][cipher's tag: 16][body]
 //! ```
 //!
 //! The client signs each frame as a request of AWS Signature Version 4 ([`session`]). The server
@@ -11,10 +11,11 @@
 //! a frame is valid only with its own number. A frame is verified **before** anything in it is
 //! decoded. The head is written in place, so authentication copies no body.
 //!
-//! An invalid frame closes the connection, because no later frame could be trusted.
+//! The body is [encrypted](super::encryption), except under verified TLS and with an older release;
+//! the cipher's tag is then absent. A node that runs without authentication has no signatures and no
+//! MACs.
 //!
-//! [`PassThrough`] is used by nodes that run without authentication, on loopback addresses only. It
-//! counts the frames but changes nothing.
+//! An invalid frame closes the connection, because no later frame could be trusted.
 //!
 //! [`session`]: crate::auth::session
 
@@ -23,6 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::encryption::{CIPHER_TAG_BYTES, FrameCipher};
 use crate::auth::session::{FrameFields, FrameSigner, ResponseMac, SESSION_SKEW_SECONDS_MAX};
 use crate::auth::{AmzDate, Scope, Signature, Signer, SigningKey};
 use crate::types::Principal;
@@ -93,67 +95,132 @@ pub trait SessionKeys: Send + Sync + 'static {
     }
 }
 
-/// Authenticates the frames that one end of a connection sends, and verifies those that it
-/// receives.
+/// Authenticates and encrypts the frames that one end of a connection sends, and verifies and decrypts
+/// those that it receives.
 #[derive(Debug)]
-pub enum FrameAuthenticator {
-    /// Without authentication.
-    PassThrough(PassThrough),
-    /// The client's end.
-    Caller(Box<CallerAuthenticator>),
-    /// The server's end.
-    Responder(Box<ResponderAuthenticator>),
+pub struct FrameAuthenticator {
+    signatures: Signatures,
+    cipher: Option<Box<FrameCipher>>,
+    version: u16,
+    /// The sequence number of the last frame that was sent.
+    sealed: u64,
+    /// The sequence number of the last frame that was received.
+    opened: u64,
 }
 
-impl From<PassThrough> for FrameAuthenticator {
-    fn from(authenticator: PassThrough) -> Self {
-        Self::PassThrough(authenticator)
-    }
+/// How one end signs and verifies.
+pub(super) enum Signatures {
+    /// The node runs without authentication.
+    None,
+    /// The client's end.
+    Caller(Box<Caller>),
+    /// The server's end.
+    Responder(Box<Responder>),
 }
 
 impl FrameAuthenticator {
+    pub(super) fn new(version: u16, signatures: Signatures, cipher: Option<FrameCipher>) -> Self {
+        Self { signatures, cipher: cipher.map(Box::new), version, sealed: 0, opened: 0 }
+    }
+
+    /// Returns an authenticator that leaves frames as they are.
+    #[cfg(test)]
+    pub(super) fn plain() -> Self {
+        Self::new(super::PROTOCOL_VERSION, Signatures::None, None)
+    }
+
     /// Returns the length of the head before the body of a frame that this end sends.
     pub fn head_bytes(&self) -> usize {
+        self.signatures.sent_bytes() + self.cipher_tag_bytes()
+    }
+
+    /// Encrypts a frame's body, and writes its head into the space of
+    /// [`head_bytes`](Self::head_bytes) before it. `now` is the time since 1970. Returns the frame's
+    /// sequence number.
+    pub fn seal(&mut self, frame: &mut [u8], now: Duration) -> Result<u64, FrameAuthError> {
+        let sequence = next(&mut self.sealed)?;
+        let (head, rest) = frame.split_at_mut(self.signatures.sent_bytes());
+        let (tag, body) = rest.split_at_mut(self.cipher_tag_bytes());
+        if let Some(cipher) = &self.cipher {
+            tag.copy_from_slice(&cipher.encrypt(sequence, body));
+        }
+        let payload = || payload(self.version, tag, body);
+        match &mut self.signatures {
+            Signatures::None => {}
+            Signatures::Caller(caller) => caller.sign(head, sequence, &payload(), now),
+            Signatures::Responder(responder) => responder.sign(head, sequence, &payload()),
+        }
+        Ok(sequence)
+    }
+
+    /// Verifies a frame and decrypts it in place. Returns its body, which follows the head.
+    pub fn open<'frame>(
+        &mut self,
+        frame: &'frame mut [u8],
+        now: Duration,
+    ) -> Result<&'frame [u8], FrameAuthError> {
+        if frame.len() < self.signatures.received_bytes() + self.cipher_tag_bytes() {
+            return Err(FrameAuthError::TooShort { bytes: frame.len() });
+        }
+        let sequence = next(&mut self.opened)?;
+        let (head, rest) = frame.split_at_mut(self.signatures.received_bytes());
+        let (tag, body) = rest.split_at_mut(self.cipher_tag_bytes());
+        let payload = || payload(self.version, tag, body);
+        match &mut self.signatures {
+            Signatures::None => {}
+            Signatures::Caller(caller) => caller.verify(head, sequence, &payload())?,
+            Signatures::Responder(responder) => {
+                responder.verify(head, sequence, &payload(), now)?
+            }
+        }
+        if let Some(cipher) = &self.cipher
+            && !cipher.decrypt(sequence, body, field(tag, 0))
+        {
+            return Err(FrameAuthError::Signature);
+        }
+        Ok(body)
+    }
+
+    fn cipher_tag_bytes(&self) -> usize {
+        if self.cipher.is_some() { CIPHER_TAG_BYTES } else { 0 }
+    }
+}
+
+impl Signatures {
+    /// Returns the bytes that they add to a frame that this end sends.
+    fn sent_bytes(&self) -> usize {
         match self {
-            Self::PassThrough(_) => 0,
+            Self::None => 0,
             Self::Caller(_) => CALL_HEAD_BYTES,
             Self::Responder(_) => TAG_BYTES,
         }
     }
 
-    /// Writes the head of a frame into the space of [`head_bytes`](Self::head_bytes) before its
-    /// body. `now` is the time since 1970.
-    pub fn seal(&mut self, frame: &mut [u8], now: Duration) -> Result<u64, FrameAuthError> {
+    /// Returns the bytes that they add to a frame that this end receives.
+    fn received_bytes(&self) -> usize {
         match self {
-            Self::PassThrough(authenticator) => authenticator.seal(),
-            Self::Caller(authenticator) => authenticator.seal(frame, now),
-            Self::Responder(authenticator) => authenticator.seal(frame),
-        }
-    }
-
-    /// Verifies a frame and returns its body, which follows the head.
-    pub fn open<'frame>(
-        &mut self,
-        frame: &'frame [u8],
-        now: Duration,
-    ) -> Result<&'frame [u8], FrameAuthError> {
-        match self {
-            Self::PassThrough(authenticator) => authenticator.open(frame),
-            Self::Caller(authenticator) => authenticator.open(frame),
-            Self::Responder(authenticator) => authenticator.open(frame, now),
+            Self::None => 0,
+            Self::Caller(_) => TAG_BYTES,
+            Self::Responder(_) => CALL_HEAD_BYTES,
         }
     }
 }
 
-/// Returns what the signature or MAC of a frame covers. SHA-256 is slow without processor support, so
-/// from protocol version 4 on it is the body's BLAKE3 digest. That goes for small frames too: otherwise
-/// a digest could be passed off as a body. The version is part of the channel, which is signed.
-fn payload(version: u16, body: &[u8]) -> Cow<'_, [u8]> {
-    #[cfg(feature = "server")]
+/// Returns what the signature or MAC of a frame covers.
+///
+/// For an encrypted frame it is the cipher's tag, which only the two ends can compute, so the body is
+/// read once. Otherwise it is the body's BLAKE3 digest from protocol version 4 on, because SHA-256 is
+/// slow without processor support. That goes for small frames too, or a digest could be passed off as
+/// a body. The version and the key shares are part of the channel, which is signed.
+fn payload<'frame>(version: u16, tag: &'frame [u8], body: &'frame [u8]) -> Cow<'frame, [u8]> {
+    if !tag.is_empty() {
+        return tag.into();
+    }
+    #[cfg(feature = "tls")]
     if version >= 4 {
         return blake3::hash(body).as_bytes().to_vec().into();
     }
-    debug_assert!(version < 4, "the handshake refuses versions that this build lacks");
+    debug_assert!(version < 4, "a build without TLS encrypts, or speaks version 3");
     body.into()
 }
 
@@ -163,143 +230,73 @@ fn next(last: &mut u64) -> Result<u64, FrameAuthError> {
     Ok(*last)
 }
 
-/// The authenticator of connections without signatures. It counts the frames but changes nothing.
-#[derive(Debug, Default)]
-pub struct PassThrough {
-    sealed: u64,
-    opened: u64,
+/// Returns the field of a head that begins at `start`.
+fn field<const BYTES: usize>(head: &[u8], start: usize) -> &[u8; BYTES] {
+    head[start..].first_chunk().expect("every field lies inside the head")
 }
 
-impl PassThrough {
-    /// Creates the authenticator of a new connection.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    fn seal(&mut self) -> Result<u64, FrameAuthError> {
-        next(&mut self.sealed)
-    }
-
-    fn open<'frame>(&mut self, frame: &'frame [u8]) -> Result<&'frame [u8], FrameAuthError> {
-        next(&mut self.opened)?;
-        Ok(frame)
-    }
+/// The client's end: it signs calls and checks the MACs of responses.
+pub(super) struct Caller {
+    pub(super) credentials: Arc<Signer>,
+    /// The signer that opened the session with `credentials`.
+    pub(super) signer: FrameSigner,
+    pub(super) responses: ResponseMac,
 }
 
-/// The client's authenticator: it signs calls and checks the MACs of responses.
-pub struct CallerAuthenticator {
-    credentials: Arc<Signer>,
-    signer: FrameSigner,
-    responses: ResponseMac,
-    version: u16,
-    sealed: u64,
-    opened: u64,
-}
-
-impl CallerAuthenticator {
-    /// Creates the authenticator of a session that `signer` opened with `credentials`.
-    pub(super) fn new(
-        credentials: Arc<Signer>,
-        signer: FrameSigner,
-        responses: ResponseMac,
-        version: u16,
-    ) -> Self {
-        Self { credentials, signer, responses, version, sealed: 0, opened: 0 }
-    }
-
-    fn seal(&mut self, frame: &mut [u8], now: Duration) -> Result<u64, FrameAuthError> {
+impl Caller {
+    fn sign(&mut self, head: &mut [u8], sequence: u64, payload: &[u8], now: Duration) {
         let date = AmzDate::from_unix(now);
         if let Some(scope) = self.signer.other_scope(date) {
             let key = self.credentials.signing_key(date);
             self.signer.rekey(scope, key);
         }
-        let sequence = next(&mut self.sealed)?;
-        let (head, body) = frame.split_at_mut(CALL_HEAD_BYTES);
-        let Signature(signature) =
-            self.signer.sign(FrameFields { sequence, date }, &payload(self.version, body));
+        let Signature(signature) = self.signer.sign(FrameFields { sequence, date }, payload);
         head[..8].copy_from_slice(&sequence.to_be_bytes());
         head[8..16].copy_from_slice(&date.unix_seconds().to_be_bytes());
         head[16..].copy_from_slice(&signature);
-        Ok(sequence)
     }
 
-    fn open<'frame>(&mut self, frame: &'frame [u8]) -> Result<&'frame [u8], FrameAuthError> {
-        let (mac, body) = frame
-            .split_first_chunk::<TAG_BYTES>()
-            .ok_or(FrameAuthError::TooShort { bytes: frame.len() })?;
-        let sequence = next(&mut self.opened)?;
-        if !self.responses.verify(sequence, &payload(self.version, body), &Signature(*mac)) {
-            return Err(FrameAuthError::Signature);
-        }
-        Ok(body)
+    fn verify(&self, head: &[u8], sequence: u64, payload: &[u8]) -> Result<(), FrameAuthError> {
+        let mac = Signature(*field(head, 0));
+        self.responses.verify(sequence, payload, &mac).ok_or(FrameAuthError::Signature)
     }
 }
 
-/// The server's authenticator: it checks the signatures of calls and adds MACs to responses.
-pub struct ResponderAuthenticator {
-    keys: Arc<dyn SessionKeys>,
-    access_key_id: String,
-    signer: FrameSigner,
-    responses: ResponseMac,
-    version: u16,
-    dates: Dates,
-    sealed: u64,
-    opened: u64,
+/// The server's end: it checks the signatures of calls and adds MACs to responses.
+pub(super) struct Responder {
+    pub(super) keys: Arc<dyn SessionKeys>,
+    /// The key with which the session was opened.
+    pub(super) access_key_id: String,
+    pub(super) signer: FrameSigner,
+    pub(super) responses: ResponseMac,
+    pub(super) dates: Dates,
 }
 
-impl ResponderAuthenticator {
-    /// Creates the authenticator of a session that was opened with the key `access_key_id`.
-    pub(super) fn new(
-        keys: Arc<dyn SessionKeys>,
-        access_key_id: String,
-        signer: FrameSigner,
-        responses: ResponseMac,
-        version: u16,
-        dates: Dates,
-    ) -> Self {
-        Self { keys, access_key_id, signer, responses, version, dates, sealed: 0, opened: 0 }
+impl Responder {
+    fn sign(&self, head: &mut [u8], sequence: u64, payload: &[u8]) {
+        head.copy_from_slice(&self.responses.sign(sequence, payload).0);
     }
 
-    fn seal(&mut self, frame: &mut [u8]) -> Result<u64, FrameAuthError> {
-        let sequence = next(&mut self.sealed)?;
-        let (head, body) = frame.split_at_mut(TAG_BYTES);
-        head.copy_from_slice(&self.responses.sign(sequence, &payload(self.version, body)).0);
-        Ok(sequence)
-    }
-
-    fn open<'frame>(
+    fn verify(
         &mut self,
-        frame: &'frame [u8],
+        head: &[u8],
+        sequence: u64,
+        payload: &[u8],
         now: Duration,
-    ) -> Result<&'frame [u8], FrameAuthError> {
-        let (head, body) = frame
-            .split_first_chunk::<CALL_HEAD_BYTES>()
-            .ok_or(FrameAuthError::TooShort { bytes: frame.len() })?;
-        let number = |start: usize| {
-            let number = head[start..].first_chunk::<8>();
-            u64::from_be_bytes(*number.expect("every field lies inside the head"))
-        };
-        let found = number(0);
-        let seconds = number(8);
-        let sequence = next(&mut self.opened)?;
+    ) -> Result<(), FrameAuthError> {
+        let found = u64::from_be_bytes(*field(head, 0));
         if found != sequence {
             return Err(FrameAuthError::Sequence { expected: sequence, found });
         }
-        let date = self.dates.check(seconds, now)?;
+        let date = self.dates.check(u64::from_be_bytes(*field(head, 8)), now)?;
         if let Some(scope) = self.signer.other_scope(date) {
             let (principal, key) = self.keys.signing_key(&self.access_key_id, &scope);
             principal.ok_or(FrameAuthError::Signature)?;
             self.signer.rekey(scope, key);
         }
-        let signature = head[16..].first_chunk().expect("the signature ends the head");
-        if !self.signer.verify(
-            FrameFields { sequence, date },
-            &payload(self.version, body),
-            &Signature(*signature),
-        ) {
-            return Err(FrameAuthError::Signature);
-        }
-        Ok(body)
+        let signature = Signature(*field(head, 16));
+        let fields = FrameFields { sequence, date };
+        self.signer.verify(fields, payload, &signature).ok_or(FrameAuthError::Signature)
     }
 }
 
@@ -325,17 +322,13 @@ impl Dates {
     }
 }
 
-impl fmt::Debug for CallerAuthenticator {
+impl fmt::Debug for Signatures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallerAuthenticator").field("sealed", &self.sealed).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for ResponderAuthenticator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResponderAuthenticator")
-            .field("opened", &self.opened)
-            .finish_non_exhaustive()
+        f.write_str(match self {
+            Self::None => "None",
+            Self::Caller(_) => "Caller(..)",
+            Self::Responder(_) => "Responder(..)",
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use tokio::io::duplex;
 
-use super::super::greet_signed::greet_signed_in;
+use super::super::greet::{Offer, greet_with};
 use super::super::{Accepted, Guard, Hello, Identity, PROTOCOL_VERSION, accept};
 use super::*;
 use crate::auth::{CLIENT_SERVICE, PEER_SERVICE, SecretKey};
@@ -12,6 +12,8 @@ use crate::types::{ClusterId, StartClaim};
 const WAIT: Duration = Duration::from_secs(5);
 const IDENTITY: Identity =
     Identity { cluster_id: ClusterId(1), node_id: 2, incarnation: 3, claim: StartClaim::NONE };
+
+const NEWEST: Offer = Offer { version: PROTOCOL_VERSION, wants_encryption: true };
 
 /// Knows one key of one user.
 struct OneKey;
@@ -27,14 +29,10 @@ impl SessionKeys for OneKey {
 
 /// Returns the two ends of a new connection.
 async fn ends() -> (FrameAuthenticator, FrameAuthenticator) {
-    ends_in(PROTOCOL_VERSION).await
+    ends_of(CLIENT_SERVICE, NEWEST).await
 }
 
-async fn ends_in(version: u16) -> (FrameAuthenticator, FrameAuthenticator) {
-    ends_of(CLIENT_SERVICE, version).await
-}
-
-async fn ends_of(service: &'static str, version: u16) -> (FrameAuthenticator, FrameAuthenticator) {
+async fn ends_of(service: &'static str, offer: Offer) -> (FrameAuthenticator, FrameAuthenticator) {
     let (mut near, mut far) = duplex(4_096);
     let signer = Arc::new(Signer::new("K", SecretKey::new("secret"), "c".to_owned(), service));
     let guard = Guard { cluster_name: "c".to_owned(), service, keys: Arc::new(OneKey) };
@@ -46,7 +44,7 @@ async fn ends_of(service: &'static str, version: u16) -> (FrameAuthenticator, Fr
     };
     let check_hello = |_: &Hello| Ok(());
     let (greeted, accepted) = tokio::join!(
-        greet_signed_in(version, &mut near, &hello, signer, WAIT),
+        greet_with(offer, &mut near, &hello, Some(signer), WAIT),
         accept(&mut far, IDENTITY, Some(&guard), WAIT, check_hello),
     );
     let (identity, caller) = greeted.expect("confirmed");
@@ -68,7 +66,7 @@ fn frame(authenticator: &mut FrameAuthenticator, body: &[u8]) -> Vec<u8> {
 }
 
 fn open(authenticator: &mut FrameAuthenticator, frame: &[u8]) -> Result<Vec<u8>, FrameAuthError> {
-    authenticator.open(frame, now()).map(<[u8]>::to_vec)
+    authenticator.open(&mut frame.to_vec(), now()).map(<[u8]>::to_vec)
 }
 
 #[tokio::test]
@@ -118,14 +116,14 @@ async fn a_frame_replayed_with_the_next_sequence_number_is_rejected() {
 
 #[tokio::test]
 async fn a_bit_flip_anywhere_is_rejected() {
-    let bits = (CALL_HEAD_BYTES + 4) * 8;
+    let bits = (CALL_HEAD_BYTES + CIPHER_TAG_BYTES + 4) * 8;
     for bit in (0..bits).step_by(5) {
         let (mut caller, mut responder) = ends().await;
         let mut call = frame(&mut caller, b"body");
         call[bit / 8] ^= 1 << (bit % 8);
         open(&mut responder, &call).expect_err("a flipped bit");
     }
-    for bit in (0..(TAG_BYTES + 4) * 8).step_by(5) {
+    for bit in (0..(TAG_BYTES + CIPHER_TAG_BYTES + 4) * 8).step_by(5) {
         let (mut caller, mut responder) = ends().await;
         let mut response = frame(&mut responder, b"body");
         response[bit / 8] ^= 1 << (bit % 8);
@@ -136,7 +134,7 @@ async fn a_bit_flip_anywhere_is_rejected() {
 #[tokio::test]
 async fn an_unsigned_frame_is_rejected() {
     let (_, mut responder) = ends().await;
-    let mut unsigned = vec![0; CALL_HEAD_BYTES];
+    let mut unsigned = vec![0; CALL_HEAD_BYTES + CIPHER_TAG_BYTES];
     unsigned[7] = 1;
     unsigned[8..16].copy_from_slice(&now().as_secs().to_be_bytes());
     assert_eq!(open(&mut responder, &unsigned), Err(FrameAuthError::Signature));
@@ -177,44 +175,42 @@ async fn clock_skew_is_reported_and_midnight_is_not_skew() {
         let call = body(&mut caller, at);
         for clock in [at + seconds(899), at - seconds(899)] {
             // Only the first of the two is the next frame.
-            let opened = responder.open(&call, clock);
+            let opened = responder.open(&mut call.clone(), clock).map(drop);
             assert!(matches!(opened, Ok(_) | Err(FrameAuthError::Sequence { .. })), "{opened:?}");
             if opened.is_err() {
-                let FrameAuthenticator::Responder(authenticator) = &mut responder else {
-                    unreachable!("it is the server's end")
-                };
-                authenticator.opened -= 1;
+                responder.opened -= 1;
             }
         }
     }
     let call = body(&mut caller, midnight);
-    let skewed = responder.open(&call, midnight + seconds(901)).expect_err("15:01 away");
+    let skewed =
+        responder.open(&mut call.clone(), midnight + seconds(901)).expect_err("15:01 away");
     assert_eq!(skewed, FrameAuthError::Skewed { skew_seconds: 901 });
     assert!(skewed.to_string().contains("901 s away"), "{skewed}");
 }
 
 #[tokio::test]
 async fn a_peer_may_sign_with_any_date_but_cannot_replay_a_frame() {
-    let (mut caller, mut responder) = ends_of(PEER_SERVICE, PROTOCOL_VERSION).await;
+    let (mut caller, mut responder) = ends_of(PEER_SERVICE, NEWEST).await;
     let mut call = Vec::new();
     for date in [now() + Duration::from_hours(1), Duration::ZERO, now()] {
         call = vec![0; caller.head_bytes()];
         caller.seal(&mut call, date).expect("sealed");
-        responder.open(&call, now()).expect("accepted");
+        responder.open(&mut call.clone(), now()).expect("accepted");
     }
-    let replayed = responder.open(&call, now());
+    let replayed = open(&mut responder, &call);
     assert!(matches!(replayed, Err(FrameAuthError::Sequence { .. })), "{replayed:?}");
 }
 
 #[test]
 fn a_frame_without_authentication_is_left_as_it_is() {
-    let mut authenticator = FrameAuthenticator::from(PassThrough::new());
+    let mut authenticator = FrameAuthenticator::plain();
     assert_eq!(authenticator.head_bytes(), 0);
     let mut bytes = *b"body";
     assert_eq!(authenticator.seal(&mut bytes, Duration::ZERO), Ok(1));
     assert_eq!(authenticator.seal(&mut bytes, Duration::ZERO), Ok(2));
-    assert_eq!(authenticator.open(&bytes, Duration::ZERO).expect("opened"), b"body");
-    let mut spent = FrameAuthenticator::from(PassThrough { sealed: u64::MAX, opened: u64::MAX });
+    assert_eq!(authenticator.open(&mut bytes, Duration::ZERO).expect("opened"), b"body");
+    let mut spent = FrameAuthenticator { sealed: u64::MAX, ..authenticator };
     let exhausted = spent.seal(&mut bytes, Duration::ZERO);
     assert_eq!(exhausted, Err(FrameAuthError::SequenceExhausted));
 }
@@ -223,12 +219,16 @@ fn a_frame_without_authentication_is_left_as_it_is() {
 async fn every_version_authenticates_the_whole_body_and_rejects_its_digest_in_its_place() {
     let body = Vec::from_iter((0..1 << 17).map(|_| entropy::draw::<u8>()));
     let digest = blake3::hash(&body);
-    assert_eq!((&*payload(3, &body), &*payload(4, &body)), (&body[..], &digest.as_bytes()[..]));
-    for version in 2..=PROTOCOL_VERSION {
-        let first = ends_in(version).await;
-        let second = ends_in(version).await;
+    assert_eq!(*payload(3, &[], &body), *body);
+    assert_eq!(*payload(4, &[], &body), *digest.as_bytes());
+    let plain = (2..=PROTOCOL_VERSION).map(|version| Offer { version, wants_encryption: false });
+    for offer in plain.chain([NEWEST]) {
+        let first = ends_of(CLIENT_SERVICE, offer).await;
+        let second = ends_of(CLIENT_SERVICE, offer).await;
         for (mut from, mut to) in [first, (second.1, second.0)] {
-            assert_eq!(open(&mut to, &frame(&mut from, &body)).as_ref(), Ok(&body));
+            let sent = frame(&mut from, &body);
+            assert_eq!(sent.ends_with(&body), !offer.wants_encryption);
+            assert_eq!(open(&mut to, &sent).as_ref(), Ok(&body));
             let mut flipped = frame(&mut from, &body);
             *flipped.last_mut().expect("it has a body") ^= 1;
             assert_eq!(open(&mut to, &flipped), Err(FrameAuthError::Signature));

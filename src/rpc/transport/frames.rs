@@ -1,8 +1,8 @@
 //! Frames over a byte stream. A frame is a big-endian length of four bytes, followed by an
 //! authenticated body of that length. The body is a sequence of length-prefixed messages.
 //!
-//! Messages that wait for the socket are collected into one frame, which is authenticated just
-//! before it is written. So the busier a connection is, the less a signature costs per message.
+//! Messages that wait for the socket are collected into one frame, which is encrypted and signed
+//! just before it is written. So the busier a connection is, the less that costs per message.
 //!
 //! Invariants:
 //! - A length above the limit closes the connection as soon as its four bytes have arrived.
@@ -117,14 +117,10 @@ pub struct AuthenticatedFrames<S> {
 
 impl<S> AuthenticatedFrames<S> {
     /// Creates the frames of `socket` after its handshake.
-    pub fn new(
-        socket: S,
-        authenticator: impl Into<FrameAuthenticator>,
-        limits: FrameLimits,
-    ) -> Self {
+    pub fn new(socket: S, authenticator: FrameAuthenticator, limits: FrameLimits) -> Self {
         Self {
             socket,
-            authenticator: authenticator.into(),
+            authenticator,
             limits,
             received: BytesMut::new(),
             opened_bytes: 0,
@@ -212,7 +208,7 @@ impl<S> AuthenticatedFrames<S> {
     /// Verifies the next frame, which has arrived completely. Its messages can be taken then.
     fn open(&mut self, length: usize) -> Result<(), FrameError> {
         let end = LENGTH_BYTES + length;
-        let body = self.authenticator.open(&self.received[LENGTH_BYTES..end], clock::wall())?;
+        let body = self.authenticator.open(&mut self.received[LENGTH_BYTES..end], clock::wall())?;
         if body.is_empty() {
             return Err(FrameError::Split);
         }
@@ -380,7 +376,6 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::rpc::transport::frame_authenticator::PassThrough;
 
     const LONG: u32 = 60_000;
     const SOON: std::time::Duration = std::time::Duration::from_secs(1);
@@ -390,7 +385,8 @@ mod tests {
     async fn received(budget: &FrameBudget, length: u32, bytes: usize) -> (Server, DuplexStream) {
         let (near, mut far) = duplex(1 << 20);
         let limits = FrameLimits { incoming_bytes_max: 1 << 20, outgoing_bytes_max: 1 };
-        let frames = AuthenticatedFrames::new(near, PassThrough::new(), limits).within(budget);
+        let frames =
+            AuthenticatedFrames::new(near, FrameAuthenticator::plain(), limits).within(budget);
         far.write_all(&length.to_be_bytes()).await.expect("sent");
         // One message, which fills the frame.
         far.write_all(&(length - LENGTH_BYTES as u32).to_be_bytes()).await.expect("sent");
@@ -450,7 +446,7 @@ mod tests {
         for length in (BUFFER_KEPT_BYTES..1_000_000).step_by(79_193) {
             let (near, _far) = duplex(1 << 20);
             let limits = FrameLimits { incoming_bytes_max: 1, outgoing_bytes_max: 1 << 20 };
-            let mut sender = AuthenticatedFrames::new(near, PassThrough::new(), limits);
+            let mut sender = AuthenticatedFrames::new(near, FrameAuthenticator::plain(), limits);
             let message = (bytes::Bytes::from(vec![0; length]), "a later field");
             sender.push(|out| super::super::codec::encode_into(&message, out)).expect("it fits");
             assert!(sender.outgoing.capacity() < length + READ_BYTES, "it grew twice");
@@ -463,8 +459,8 @@ mod tests {
     async fn sent(lengths: &[usize]) -> Vec<usize> {
         let (near, far) = duplex(1 << 24);
         let limits = FrameLimits { incoming_bytes_max: 1 << 20, outgoing_bytes_max: 1 << 20 };
-        let mut sender = AuthenticatedFrames::new(near, PassThrough::new(), limits);
-        let mut receiver = AuthenticatedFrames::new(far, PassThrough::new(), limits);
+        let mut sender = AuthenticatedFrames::new(near, FrameAuthenticator::plain(), limits);
+        let mut receiver = AuthenticatedFrames::new(far, FrameAuthenticator::plain(), limits);
         for (number, length) in lengths.iter().enumerate() {
             let message = vec![number as u8; *length];
             let encode = |out: &mut BytesMut| {
@@ -511,7 +507,7 @@ mod tests {
         for body in [&b""[..], b"\0", b"\0\0\0\x02x", b"\0\0\0\x01xy"] {
             let (near, mut far) = duplex(64);
             let limits = FrameLimits { incoming_bytes_max: 64, outgoing_bytes_max: 64 };
-            let mut frames = AuthenticatedFrames::new(near, PassThrough::new(), limits);
+            let mut frames = AuthenticatedFrames::new(near, FrameAuthenticator::plain(), limits);
             far.write_all(&(body.len() as u32).to_be_bytes()).await.expect("sent");
             far.write_all(body).await.expect("sent");
             let error = loop {

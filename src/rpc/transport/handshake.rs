@@ -5,17 +5,20 @@
 //!   0        8         10       12
 //!   | magic  | version | length | body, in postcard ... |
 //!
-//!   client                                     server
-//!   Hello: key ID or node, nonce  ---------->
-//!                                 <----------  Challenge: node, replicated time, nonce
-//!   Proof: date, signature        ---------->
-//!                                 <----------  Confirmed: MAC
+//!   client                                            server
+//!   Hello: key ID or node, nonce; key share  ------>
+//!                                            <------  Challenge: node, time, nonce; key share
+//!   Proof: date, signature                   ------>
+//!                                            <------  Confirmed: MAC
 //! ```
 //!
 //! Both ends hash the bytes of the hello and the challenge into the channel ID, and the signature
 //! and the MAC cover that ID ([`auth::session`](crate::auth::session)). Each side thereby learns
 //! that the other has the secret and received the same bytes. A node without authentication
 //! responds to an unsigned hello with `HandshakeResponse::Welcome` instead.
+//!
+//! A caller that is not under verified TLS appends a key share to its hello. The node then appends
+//! its own to its challenge or welcome, and the frames are [encrypted](super::encryption).
 //!
 //! Version and length have 16 bits, big endian. The length counts the body, and the whole message
 //! must not exceed [`HANDSHAKE_BYTES_MAX`]. The magic begins with a byte that no text begins with,
@@ -25,17 +28,19 @@
 //! The version of the hello applies to everything that follows. A client offers its newest. A node
 //! that does not speak it refuses with the newest that it does, and the client connects again with
 //! that one. For this reason the layout above, [`HandshakeResponse`] and [`HandshakeRefusal`] may only be
-//! extended at their ends. The refusal is not authenticated, so every version from
-//! [`PROTOCOL_VERSION_MIN`] on must be equally secure.
+//! extended at their ends. The refusal is not authenticated, and the versions before
+//! [`ENCRYPTION_VERSION`] do not encrypt. So in those versions a node ends its nonce with
+//! [`DOWNGRADE_MARK`], which the channel covers, and a caller that fell back aborts on that mark.
 
 use std::io;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::time::timeout;
 
-use super::codec::{CodecError, decode, encode_into};
+use super::codec::{CodecError, decode, decode_prefix, encode_into};
+use super::encryption::KeyShare;
 use super::limits::{HANDSHAKE_BYTES_MAX, PEER_UNACKNOWLEDGED_MAX, WRITE_STALL_TIMEOUT};
 use super::refusal::HandshakeRefusal;
 use crate::net::TlsError;
@@ -43,14 +48,24 @@ use crate::types::{ClusterId, NodeId, StartClaim};
 
 /// The newest version of the protocol that this release speaks. From version 3 on, a connection
 /// survives unknown calls and responses, and a response may gain fields at its end.
-/// Version 4 only hashes frames faster, with a library that a client-only build does without.
-pub const PROTOCOL_VERSION: u16 = if cfg!(feature = "server") { 4 } else { 3 };
+/// Version 4 hashes frames faster, and version 5 encrypts them.
+pub const PROTOCOL_VERSION: u16 = 5;
+
+/// The first version with key shares.
+pub(super) const ENCRYPTION_VERSION: u16 = 5;
+
+/// The newest version that a client falls back to. Version 4 needs a library that a build without
+/// TLS lacks.
+pub(super) const FALLBACK_VERSION_MAX: u16 = if cfg!(feature = "tls") { 4 } else { 3 };
+
+/// The end of a node's nonce when it could have encrypted, had the caller's version allowed it.
+pub(super) const DOWNGRADE_MARK: [u8; 8] = *b"ENCRYPTS";
 
 /// The oldest version that a client falls back to.
 pub(super) const PROTOCOL_VERSION_MIN: u16 = 2;
 
-/// The oldest version between nodes, that of release 0.6. A rolling upgrade spans one release.
-/// Releases 0.4 and 0.5 have the same version, so the dialer recognizes them after the handshake.
+/// The oldest version between nodes, that of release 0.7. A rolling upgrade spans one release.
+/// Releases 0.4 to 0.6 have the same version, so the dialer recognizes them after the handshake.
 pub(super) const PEER_PROTOCOL_VERSION_MIN: u16 = 4;
 
 /// The first bytes of every connection, in both directions.
@@ -270,6 +285,12 @@ pub enum HandshakeError {
          cluster, or the connection is being intercepted"
     )]
     Unproven,
+    /// The other end claimed that it cannot encrypt, and then showed that it can.
+    #[error(
+        "the other end refused to encrypt, although its release can; the connection is being \
+         intercepted, unless the node was upgraded just now"
+    )]
+    Downgraded,
 }
 
 /// Encodes a message, including its header, in a version of the protocol.
@@ -282,6 +303,18 @@ pub(super) fn encode<T: Serialize>(version: u16, body: &T) -> Vec<u8> {
     let length = u16::try_from(bytes.len() - HEADER_BYTES).expect("a handshake is short");
     bytes[HEADER_BYTES - 2..HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
     bytes.into()
+}
+
+/// Like [`encode`], for a message that may be followed by a key share.
+pub(super) fn encode_with_share<T: Serialize>(
+    version: u16,
+    body: &T,
+    share: Option<KeyShare>,
+) -> Vec<u8> {
+    match share {
+        Some(share) => encode(version, &(body, share)),
+        None => encode(version, body),
+    }
 }
 
 /// Encodes a hello, including its header.
@@ -320,6 +353,20 @@ pub(super) struct Received {
     pub(super) body: Vec<u8>,
 }
 
+impl Received {
+    /// Decodes the body, and the key share that may follow it.
+    pub(super) fn decode_with_share<T: DeserializeOwned>(
+        &self,
+    ) -> Result<(T, Option<KeyShare>), CodecError> {
+        let (message, rest) = decode_prefix(&self.body)?;
+        match KeyShare::try_from(rest) {
+            Ok(share) if self.version >= ENCRYPTION_VERSION => Ok((message, Some(share))),
+            _ if rest.is_empty() => Ok((message, None)),
+            _ => Err(CodecError::TrailingBytes { bytes: rest.len() }),
+        }
+    }
+}
+
 /// Returns the body within the bytes of a message.
 pub(super) fn body_of(message: &[u8]) -> &[u8] {
     &message[HEADER_BYTES..]
@@ -355,38 +402,13 @@ pub(super) async fn receive<S: AsyncRead + Unpin>(
     Ok(Received { version, body })
 }
 
-/// Performs the client's side of the handshake without authentication. Returns the node's identity.
-pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
+/// Sends one handshake message.
+pub(super) async fn send<S: AsyncWrite + Unpin>(
     socket: &mut S,
-    hello: &Hello,
-    wait: Duration,
-) -> Result<NodeInfo, HandshakeError> {
-    greet_in(PROTOCOL_VERSION, socket, hello, wait).await
-}
-
-/// Like [`greet`], in a given version of the protocol.
-pub(super) async fn greet_in<S: AsyncRead + AsyncWrite + Unpin>(
-    version: u16,
-    socket: &mut S,
-    hello: &Hello,
-    wait: Duration,
-) -> Result<NodeInfo, HandshakeError> {
-    let exchange = async {
-        socket.write_all(&encode(version, hello)).await?;
-        socket.flush().await?;
-        let reply = receive(socket).await?;
-        if reply.version > version {
-            return Err(HandshakeError::UnknownVersion { version: reply.version });
-        }
-        match decode_handshake_response(&reply.body)? {
-            HandshakeResponse::Welcome(node_info) => Ok(node_info),
-            HandshakeResponse::Refused(refusal) => Err(HandshakeError::Refused(refusal)),
-            HandshakeResponse::Challenge { .. } | HandshakeResponse::Confirmed { .. } => {
-                Err(HandshakeError::UnexpectedMessage)
-            }
-        }
-    };
-    timeout(wait, exchange).await.unwrap_or(Err(HandshakeError::Timeout))
+    message: &[u8],
+) -> Result<(), HandshakeError> {
+    socket.write_all(message).await?;
+    Ok(socket.flush().await?)
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ const CLAIM_BYTES: &[u8] = b"\x06\x09\x08\0\0\0\0\0\0\0";
 #[test]
 fn the_bytes_of_a_hello_never_change() {
     let client = encode_hello(&Hello::Client { cluster_id: None });
-    assert_eq!(client, b"\x93CHFIRE\n\x00\x04\x00\x02\x00\x00");
+    assert_eq!(client, b"\x93CHFIRE\n\x00\x05\x00\x02\x00\x00");
     let client = encode_hello(&Hello::Client { cluster_id: Some(CLUSTER) });
-    assert_eq!(client, b"\x93CHFIRE\n\x00\x04\x00\x04\x00\x01\x82\x02");
+    assert_eq!(client, b"\x93CHFIRE\n\x00\x05\x00\x04\x00\x01\x82\x02");
     let peer = encode_hello(&Hello::Peer(PeerHello {
         cluster_id: CLUSTER,
         node_id: 1,
@@ -20,7 +20,7 @@ fn the_bytes_of_a_hello_never_change() {
     }));
     assert_eq!(
         peer,
-        b"\x93CHFIRE\n\x00\x04\x00\x12\x01\x82\x02\x01\xac\x02\x06\x09\x08\0\0\0\0\0\0\0\x02\x02"
+        b"\x93CHFIRE\n\x00\x05\x00\x12\x01\x82\x02\x01\xac\x02\x06\x09\x08\0\0\0\0\0\0\0\x02\x02"
     );
 }
 
@@ -88,7 +88,7 @@ fn the_bytes_of_a_reply_never_change() {
     ];
     for (reply, expected) in cases {
         let bytes = encode_handshake_response(&reply);
-        assert_eq!(&bytes[..10], b"\x93CHFIRE\n\x00\x04", "{reply:?}");
+        assert_eq!(&bytes[..10], b"\x93CHFIRE\n\x00\x05", "{reply:?}");
         assert_eq!(&bytes[10..], expected, "{reply:?}");
         assert_eq!(decode_handshake_response(&bytes[HEADER_BYTES..]), Ok(reply));
     }
@@ -131,6 +131,21 @@ fn the_bytes_of_a_signed_handshake_never_change() {
     assert_eq!(body_of(&proof), [&b"\xac\x02"[..], &mac].concat());
 }
 
+#[test]
+fn a_key_share_follows_its_message_and_only_from_version_5_on() {
+    let hello = Hello::Client { cluster_id: None };
+    let message = encode_with_share(5, &hello, Some([7; 32]));
+    assert_eq!(message, [&b"\x93CHFIRE\n\x00\x05\x00\x22\x00\x00"[..], &[7; 32]].concat());
+    let decoded = |version, bytes: usize| {
+        let body = body_of(&message)[..bytes].to_vec();
+        Received { version, body }.decode_with_share::<Hello>()
+    };
+    assert_eq!(decoded(5, 34), Ok((hello.clone(), Some([7; 32]))));
+    assert_eq!(decoded(5, 2), Ok((hello, None)));
+    assert_eq!(decoded(5, 33), Err(CodecError::TrailingBytes { bytes: 31 }));
+    assert_eq!(decoded(4, 34), Err(CodecError::TrailingBytes { bytes: 32 }));
+}
+
 #[tokio::test]
 async fn the_first_wrong_byte_ends_a_handshake() {
     // After these bytes the other end stays connected and silent.
@@ -161,6 +176,7 @@ async fn a_long_handshake_is_refused_from_its_header() {
 async fn a_silent_end_runs_into_the_timeout() {
     let (mut near, _far) = tokio::io::duplex(64);
     let hello = Hello::Client { cluster_id: None };
-    let greeted = greet(&mut near, &hello, Duration::from_secs(3)).await;
+    let greeted =
+        crate::rpc::transport::greet(&mut near, &hello, None, Duration::from_secs(3)).await;
     assert!(matches!(greeted, Err(HandshakeError::Timeout)));
 }

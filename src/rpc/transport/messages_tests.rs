@@ -8,7 +8,7 @@ use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 use super::*;
 use crate::rpc::message::{Effect, Method, ServiceResponse};
 use crate::rpc::transport::frames::frame_of;
-use crate::rpc::transport::{FrameLimits, PassThrough, call_context, remaining};
+use crate::rpc::transport::{FrameAuthenticator, FrameLimits, call_context, remaining};
 use crate::types::RequestError;
 
 /// A minimal service whose requests and responses are strings.
@@ -47,7 +47,7 @@ type Responder = ServerTransport<DuplexStream, String, String>;
 fn transport<Incoming, Outgoing>(
     stream: DuplexStream,
 ) -> MessageTransport<DuplexStream, Incoming, Outgoing> {
-    MessageTransport::new(AuthenticatedFrames::new(stream, PassThrough::new(), LIMITS))
+    MessageTransport::new(AuthenticatedFrames::new(stream, FrameAuthenticator::plain(), LIMITS))
 }
 
 fn call(id: u64, message: &str) -> ClientMessage<String> {
@@ -203,7 +203,7 @@ async fn a_peer_that_stops_reading_fails_the_connection_and_bounds_the_buffer() 
 
 #[test]
 fn a_rejected_message_consumes_no_sequence_number() -> Result<(), FrameError> {
-    let mut frames = AuthenticatedFrames::new((), PassThrough::new(), LIMITS);
+    let mut frames = AuthenticatedFrames::new((), FrameAuthenticator::plain(), LIMITS);
     let message = Response { request_id: 1, message: Ok("x".repeat(2_000)) };
     frames.push(|out| message.encode(out)).expect_err("too long");
     assert_eq!(frames.authenticator_mut().seal(&mut [], Duration::ZERO)?, 1);

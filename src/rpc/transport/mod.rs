@@ -3,7 +3,7 @@
 //! ```text
 //!   tarpc                calls, responses and cancellations, matched by ID
 //!   MessageTransport     one message <-> one frame body, in postcard     (messages, codec)
-//!   AuthenticatedFrames  length, limit, authentication, buffers, stalls  (frames)
+//!   AuthenticatedFrames  length, limit, signature, cipher, buffers       (frames)
 //!   handshake            who is at the other end, before the first frame (handshake)
 //!   net::Stream          a socket, or TLS over one
 //! ```
@@ -22,15 +22,18 @@ mod accept;
 mod codec;
 mod connect;
 mod deadline;
+mod encryption;
 mod frame_authenticator;
 mod frame_budget;
 mod frames;
-mod greet_signed;
+mod greet;
 mod handshake;
 pub mod limits;
 mod messages;
 mod refusal;
 pub(crate) mod rejection;
+#[cfg(test)]
+mod relay_tests;
 
 pub use accept::{
     AcceptError, Accepted, Greeting, Guard, HandshakePolicy, SessionUser, accept, accept_greeted,
@@ -43,16 +46,16 @@ pub use connect::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 #[cfg(feature = "server")]
 pub(in crate::rpc) use connect::{client_config, dial, is_refused};
 pub use deadline::{call_context, remaining, shorten};
-pub use frame_authenticator::{FrameAuthError, FrameAuthenticator, PassThrough, SessionKeys};
+pub use frame_authenticator::{FrameAuthError, FrameAuthenticator, SessionKeys};
 pub use frame_budget::FrameBudget;
 #[cfg(test)]
 pub(in crate::rpc) use frames::frame_of;
 pub use frames::{AuthenticatedFrames, FrameError, FrameLimits};
-pub use greet_signed::greet_signed;
+pub use greet::greet;
 pub use handshake::{
     HandshakeError, HandshakeResponse, Hello, Identity, Lane, NodeInfo, PROTOCOL_VERSION,
     PeerHello, Proof, decode_handshake_response, decode_hello, decode_proof,
-    encode_handshake_response, encode_hello, encode_proof, greet,
+    encode_handshake_response, encode_hello, encode_proof,
 };
 pub use messages::{
     ClientTransport, MessageTransport, ServerTransport, decode_call, decode_response, encode_call,

@@ -126,8 +126,8 @@ pub enum HandshakeRefusal {
     },
     /// The other node's release is older than the previous one.
     #[error(
-        "the peer runs release 0.5 or older, which cannot be in one cluster with this release; \
-         upgrade one release at a time and run 0.6 on every member first, this one included, or \
+        "the peer runs release 0.6 or older, which cannot be in one cluster with this release; \
+         upgrade one release at a time and run 0.7 on every member first, this one included, or \
          stop all members and start this release on each"
     )]
     OutdatedPeer,

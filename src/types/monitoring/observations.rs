@@ -9,12 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conditions::Conditions;
 use super::member_health::ForeignBackups;
-use crate::types::{ActorHealth, NodeId, NodeStatus};
-
-/// Returns whether a peer knows the call that returns [`NodeDetails`], which release 0.7 added.
-pub fn knows_details(status: &NodeStatus) -> bool {
-    super::load::release(status) >= (0, 7)
-}
+use crate::types::{ActorHealth, NodeId};
 
 /// What a diagnosis needs to know of one node, beyond its status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

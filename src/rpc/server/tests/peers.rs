@@ -57,21 +57,21 @@ fn checked_connections() -> PeerConnections {
 }
 
 #[tokio::test]
-async fn a_peer_of_release_0_4_or_0_5_is_refused_on_every_lane() {
-    for release in ["0.4.0", "0.5.0", "0.5.1"] {
+async fn a_peer_of_release_0_4_to_0_6_is_refused_on_every_lane() {
+    for release in ["0.4.0", "0.5.1", "0.6.0"] {
         let server = PeerServer::of_release(release).await;
         for lane in [Lane::Control, Lane::Append, Lane::Snapshot] {
             let peer = checked_connections().peer(1, &server.address, lane);
             let called = peer.read_index(LONG).await;
             let Err(PeerCallError::Unreachable { reason }) = called else { panic!("{called:?}") };
-            assert!(reason.contains("runs release 0.5 or older"), "{reason}");
+            assert!(reason.contains("runs release 0.6 or older"), "{reason}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_peer_of_release_0_6_or_later_is_asked_for_its_release_once_per_connection() {
-    for release in ["0.6.0", env!("CARGO_PKG_VERSION"), "0.50.0"] {
+async fn a_peer_of_release_0_7_or_later_is_asked_for_its_release_once_per_connection() {
+    for release in ["0.7.0", env!("CARGO_PKG_VERSION"), "0.60.0"] {
         let server = PeerServer::of_release(release).await;
         let peer = checked_connections().peer(1, &server.address, Lane::Control);
         for _ in 0..2 {
@@ -242,9 +242,10 @@ async fn stalled_on_append(control_address: String) -> (String, tokio::task::Joi
         let mut unread = Vec::new();
         loop {
             let (mut stream, _) = listener.accept().await.expect("a connection");
-            let mut peeked = [0; 64];
+            let mut peeked = [0; 128];
             let length = stream.peek(&mut peeked).await.expect("a hello");
-            if peeked[length - 1] == 0 {
+            // The lane ends the hello, and the key share follows it.
+            if peeked[length - 32 - 1] == 0 {
                 let mut on = TcpStream::connect(&control_address).await.expect("listening");
                 tokio::spawn(
                     async move { tokio::io::copy_bidirectional(&mut stream, &mut on).await },
@@ -313,10 +314,15 @@ async fn a_response_of_the_wrong_type_fails_the_call_without_a_panic() {
     let address = listener.local_addr().expect("bound").to_string();
     let responding = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("a connection");
-        accept(&mut stream, IDENTITY, None, LONG, |_: &Hello| Ok(())).await.expect("a good hello");
+        let accepted = accept(&mut stream, IDENTITY, None, LONG, |_: &Hello| Ok(())).await;
+        let mut authenticator = accepted.expect("a good hello").authenticator;
         stream.read_exact(&mut [0; 12]).await.expect("a call");
         // A response to call 0, but of `transfer_leader`: true.
-        stream.write_all(&frame_of(&[0, 0, 3, 0, 1])).await.expect("sent");
+        let message = &frame_of(&[0, 0, 3, 0, 1])[4..];
+        let mut frame = [&vec![0; authenticator.head_bytes()], message].concat();
+        authenticator.seal(&mut frame, Duration::ZERO).expect("sealed");
+        stream.write_u32(frame.len() as u32).await.expect("sent");
+        stream.write_all(&frame).await.expect("sent");
         stream
     });
     let error = connections().peer(1, &address, Lane::Control).read_index(LONG).await;

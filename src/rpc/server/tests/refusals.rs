@@ -18,7 +18,7 @@ const OTHER: ClusterId = ClusterId(0xC2);
 
 async fn refusal_of(address: &str, hello: Hello) -> HandshakeRefusal {
     let mut stream = TcpStream::connect(address).await.expect("listening");
-    match greet(&mut stream, &hello, super::TIMEOUT).await {
+    match greet(&mut stream, &hello, None, super::TIMEOUT).await {
         Err(HandshakeError::Refused(refusal)) => refusal,
         other => panic!("{other:?}"),
     }
@@ -83,7 +83,7 @@ async fn a_peer_with_an_unexpected_identity_is_refused() {
     }
     let mut stream = TcpStream::connect(&server.address).await.expect("listening");
     let hello = Hello::Peer(peer_hello());
-    greet(&mut stream, &hello, super::TIMEOUT).await.expect("accepted");
+    greet(&mut stream, &hello, None, super::TIMEOUT).await.expect("accepted");
     let wiped = Hello::Peer(PeerHello { incarnation: 23, ..peer_hello() });
     let refusal = refusal_of(&server.address, wiped).await;
     assert_eq!(refusal, HandshakeRefusal::OtherIncarnation { node_id: 2 });

@@ -18,7 +18,7 @@ use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
 use crate::rpc::server::ListenerLimits;
 use crate::rpc::transport::{
     ConnectError, ConnectOptions, Guard, HandshakeError, HandshakeRefusal, Hello, Identity,
-    PeerHello, SessionKeys, StoreConnection, call_context, connect_store, greet_signed,
+    PeerHello, SessionKeys, StoreConnection, call_context, connect_store, greet,
 };
 use crate::service::Admission;
 use crate::types::{Principal, StartClaim};
@@ -136,17 +136,17 @@ async fn client_keys_and_peer_secrets_are_not_interchangeable() {
         access_key_id: PEER_KEY_ID.to_owned(),
         nonce,
     };
-    let greet = async |address: &str, hello: Hello, signer| {
+    let refusal_of = async |address: &str, hello: Hello, signer| {
         let mut stream = TcpStream::connect(address).await.expect("listening");
-        match greet_signed(&mut stream, &hello, signer, TIMEOUT).await {
+        match greet(&mut stream, &hello, Some(signer), TIMEOUT).await {
             Err(HandshakeError::Refused(refusal)) => refusal,
             other => panic!("{other:?}"),
         }
     };
-    let refused = greet(&clients.address, as_peer([1; 32]), peer_key.clone()).await;
+    let refused = refusal_of(&clients.address, as_peer([1; 32]), peer_key.clone()).await;
     assert_eq!(refused, HandshakeRefusal::ClientsOnly);
     // A valid hello, but signed with the other kind of key, in both directions.
-    let refused = greet(&peers.address, as_peer([2; 32]), client_key).await;
+    let refused = refusal_of(&peers.address, as_peer([2; 32]), client_key).await;
     assert_eq!(refused, HandshakeRefusal::SignatureDoesNotMatch);
     let as_client = Hello::SignedClient {
         cluster_id: None,
@@ -154,7 +154,7 @@ async fn client_keys_and_peer_secrets_are_not_interchangeable() {
         access_key_id: PEER_KEY_ID.to_owned(),
         nonce: [3; 32],
     };
-    let refused = greet(&clients.address, as_client, peer_key).await;
+    let refused = refusal_of(&clients.address, as_client, peer_key).await;
     assert_eq!(refused, HandshakeRefusal::SignatureDoesNotMatch);
 }
 
@@ -208,7 +208,7 @@ async fn proxy(to: String, change: fn(usize, &mut [u8])) -> String {
 }
 
 /// The size of the challenge and the confirmation, which precede the first response.
-const HANDSHAKE_BYTES: usize = (12 + 1 + 2 + 1 + 1 + 32) + (12 + 1 + 32);
+const HANDSHAKE_BYTES: usize = (12 + 1 + 2 + 1 + 1 + 32 + 32) + (12 + 1 + 32);
 
 #[tokio::test]
 async fn a_modified_response_never_reaches_the_caller() {
