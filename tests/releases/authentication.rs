@@ -1,4 +1,4 @@
-//! `auth enable`, as releases 0.3 and 0.6 recorded it, stays in force under `chainfire etcd`.
+//! `auth enable`, as releases 0.3, 0.6 and 0.7 recorded it, stays in force under `chainfire etcd`.
 
 use serde_json::{Value, json};
 
@@ -45,11 +45,13 @@ fn auth_enable_outlasts_the_upgrade() {
 
 #[test]
 #[ignore = "slow; run with cargo test -- --ignored"]
-fn auth_enable_of_0_6_stays_in_force() {
-    let mut site = UnpackedFixture::unpack("d76740b-authenticated");
-    site.start_as_etcd('a');
-    assert_contents(&site, 'a');
-    assert_closed_until_disabled(&mut site, 'a');
+fn auth_enable_of_0_6_or_0_7_stays_in_force() {
+    for fixture in ["d76740b-authenticated", "c52a0819-authenticated"] {
+        let mut site = UnpackedFixture::unpack(fixture);
+        site.start_as_etcd('a');
+        assert_contents(&site, 'a');
+        assert_closed_until_disabled(&mut site, 'a');
+    }
 }
 
 #[test]

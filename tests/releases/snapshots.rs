@@ -7,7 +7,8 @@ use crate::releases::ports::address;
 use crate::releases::site::UnpackedFixture;
 
 /// The commits of the releases, oldest first.
-const RELEASES: [&str; 6] = ["8844516", "9167f3d", "98a12fe", "9422d78", "07de2a6", "d76740b"];
+const RELEASES: [&str; 7] =
+    ["8844516", "9167f3d", "98a12fe", "9422d78", "07de2a6", "d76740b", "c52a0819"];
 
 fn stopped(commit: &str) -> UnpackedFixture {
     UnpackedFixture::unpack(&format!("{commit}-stopped"))
@@ -38,8 +39,8 @@ fn a_snapshot_of_each_release_is_restored() {
 
 #[test]
 #[ignore = "slow; run with cargo test -- --ignored"]
-fn a_snapshot_of_0_5_or_0_6_is_restored_with_a_key_that_has_been_retired_since() {
-    for fixture in ["07de2a6-maintained", "d76740b-maintained"] {
+fn a_snapshot_of_0_5_or_later_is_restored_with_a_key_that_has_been_retired_since() {
+    for fixture in ["07de2a6-maintained", "d76740b-maintained", "c52a0819-maintained"] {
         let mut site = UnpackedFixture::unpack(fixture);
         restore_and_compare(&mut site, "saved.snap");
         assert_password('e');
@@ -110,11 +111,22 @@ fn an_archive_of_0_6_is_restored_and_continued() {
     restore_and_continue_archive("d76740b-archived");
 }
 
-/// Revision 2 precedes the fork, so only the parent directory has it.
 #[test]
 #[ignore = "slow; run with cargo test -- --ignored"]
-fn a_forked_archive_of_0_6_is_restored_before_and_after_the_fork() {
-    let mut site = UnpackedFixture::unpack("d76740b-forked");
+fn an_archive_of_0_7_is_restored_and_continued() {
+    restore_and_continue_archive("c52a0819-archived");
+}
+
+#[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
+fn a_forked_archive_of_0_6_or_0_7_is_restored_before_and_after_the_fork() {
+    restore_around_fork("d76740b-forked");
+    restore_around_fork("c52a0819-forked");
+}
+
+/// Revision 2 precedes the fork, so only the parent directory has it.
+fn restore_around_fork(fixture: &str) {
+    let mut site = UnpackedFixture::unpack(fixture);
     let directories = std::fs::read_dir(site.path("archive")).expect("listed").flatten();
     let fork = directories.map(|entry| entry.path()).find(|path| path.join("parent").exists());
     let fork = fork.expect("a directory with a parent");

@@ -39,6 +39,7 @@ THIRD = "98a12fe"
 FOURTH = "9422d78"
 FIFTH = "07de2a6"
 SIXTH = "d76740b"
+SEVENTH = "c52a0819"
 
 # The default timings of 8844516, spelled out.
 FIRST_TIMINGS = """heartbeat_ms = 100
@@ -98,8 +99,8 @@ def killed(site: Site) -> None:
 
 def upgraded(site: Site, previous: str, *, finish: bool, kill: bool) -> None:
     """Continue on a directory of the previous release, before or after `upgrade finish`."""
-    # Release 0.6 adds no format, so it has an upgrade to finish only if 0.5 left one unfinished.
-    origin = "unfinished-killed" if previous == FIFTH else "killed"
+    # Releases 0.6 and 0.7 add no format, so they have an upgrade to finish only if 0.5 left one.
+    origin = "unfinished-killed" if previous in {FIFTH, SIXTH} else "killed"
     older = RELEASES / "fixtures" / f"{previous}-{origin}.tar.zst"
     subprocess.run(["tar", "--zstd", "-xf", older], cwd=site.root, check=True)
     (site.root / "run/a").mkdir()
@@ -355,6 +356,9 @@ def main() -> None:
         return Path(path).resolve()
 
     scenarios: list[Scenario] = [
+        *common_scenarios(SEVENTH, SIXTH),
+        *[(SEVENTH, it.__name__, it) for it in (maintained, authenticated, forked)],
+        (SEVENTH, "staged", staged_transaction),
         *common_scenarios(SIXTH, FIFTH),
         *[(SIXTH, it.__name__, it) for it in (maintained, authenticated, forked)],
         (SIXTH, "staged", staged_transaction),

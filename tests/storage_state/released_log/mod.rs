@@ -204,6 +204,12 @@ async fn the_log_of_0_6_gives_the_same_responses_and_hashes() {
     assert_eq!(replay("d76740b").await, "557361befe01e25f1f7197a35cbdb744");
 }
 
+/// Release 0.7 adds no command format either.
+#[tokio::test]
+async fn the_log_of_0_7_gives_the_same_responses_and_hashes() {
+    assert_eq!(replay("c52a0819").await, "557361befe01e25f1f7197a35cbdb744");
+}
+
 /// Applies the log of release 0.2, which has every command and refusal, in another format. Returns
 /// the last hash.
 async fn hash_in_format(format: u8) -> String {
