@@ -16,7 +16,7 @@ use crate::storage::directory::takeover::comes_from_etcd;
 use crate::storage::directory::{
     check_usable, create_directories, fence_etcd_wal, is_initialized, log_link,
 };
-use crate::storage::names::{ETCD_MEMBER, IDENTITY};
+use crate::storage::names::IDENTITY;
 use crate::storage::repair::PeerBook;
 use crate::storage::unused::discard_if_unused;
 use crate::storage::{Identity, Joining, StorageError, sole_member};
@@ -41,12 +41,6 @@ pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartEr
     }
     if !is_initialized(directory) {
         return if joining.is_none() { Ok(check_usable(directory)?) } else { Ok(()) };
-    }
-    if !directory.join(ETCD_MEMBER).exists() {
-        tracing::warn!(
-            "'member' is missing, but it is only a placeholder, so this member keeps its data. To \
-             restore or empty the member, move the whole data directory aside"
-        );
     }
     if let Some(wal_dir) = mode.wal_dir.clone() {
         let directory = directory.clone();

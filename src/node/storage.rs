@@ -12,12 +12,12 @@ use crate::config::{InitialCluster, NodeConfig, StorageConfig};
 use crate::entropy;
 use crate::runtime::blocking;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
-use crate::storage::directory::{log_link, restored};
+use crate::storage::directory::{check_member, log_link, member_links, restored};
 use crate::storage::log::{self, LogStore};
 use crate::storage::migrate::{convert_log, prepare_directory};
 use crate::storage::repair::DistrustMark;
 use crate::storage::repair::applied_on_disk;
-use crate::storage::state::StateStore;
+use crate::storage::state::{StateStore, current_database};
 use crate::storage::stopped::mark_stopped;
 use crate::storage::{DataDir, FatalSink, Identity, StorageError, StorageHooks as _};
 
@@ -51,6 +51,7 @@ impl OpenStorage {
                 let path = directory.path().to_owned();
                 return Err(StorageError::Distrusted { path, reason }.into());
             }
+            link_into_member(&config, &directory);
             Ok(open_stores(&config, directory, Arc::new(observer), fatal)?)
         });
         opened.await
@@ -72,10 +73,25 @@ impl OpenStorage {
     }
 }
 
-/// Refuses a data directory into which etcd's files were restored.
+/// Refuses a data directory whose `member` was changed by a procedure for etcd.
 pub(super) fn check_one_store(config: &NodeConfig) -> Result<(), StartError> {
-    let wal_dir = config.etcd_mode.as_ref().and_then(|mode| mode.wal_dir.as_deref());
-    Ok(crate::storage::directory::check_one_store(&config.data_dir, wal_dir)?)
+    let checked = match &config.etcd_mode {
+        Some(mode) => check_member(&config.data_dir, mode.wal_dir.as_deref()),
+        None => crate::storage::directory::check_one_store(&config.data_dir, None),
+    };
+    Ok(checked?)
+}
+
+/// Under `chainfire etcd`, makes a copy of `member` hold the data.
+fn link_into_member(config: &NodeConfig, directory: &DataDir) {
+    if config.etcd_mode.is_none() && !member_links::exist(directory.path()) {
+        return;
+    }
+    member_links::mark_start(directory.path());
+    // A state that cannot be found is reported when it is opened.
+    if let Ok(database) = current_database(&directory.state_path()) {
+        member_links::link(directory.path(), &database);
+    }
 }
 
 fn open_directory(

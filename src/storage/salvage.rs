@@ -8,6 +8,8 @@
 //! copy. The survivor's directory stays unchanged, and can be started again if the other members
 //! return.
 //!
+//! A copy of the [links in `member`](member_links) is read too. It has a state, but no log.
+//!
 //! # On failure
 //! The copy is removed, and no snapshot file is left.
 
@@ -19,14 +21,14 @@ use std::sync::Arc;
 use futures_util::stream;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachine as _};
 
-use super::directory::create_directories;
-use super::log::{LogOptions, LogStore};
+use super::directory::{create_directories, holds_data, member_links};
+use super::log::{LogOptions, LogStore, reset};
 use super::migrate::{convert_log, prepare_directory};
-use super::names::{FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
+use super::names::{DATABASE, FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
 use super::repair::{DistrustMark, applied_on_disk};
 use super::snapshot::SnapshotFile;
-use super::state::{HistoryPins, StateOptions, StateStore};
-use super::{DataDir, FatalSink, NoHooks, StorageError, durable_file};
+use super::state::{EpochDirectory, HistoryPins, StateOptions, StateStore, summary_of, verify};
+use super::{DataDir, FatalSink, Identity, NoHooks, StorageError, durable_file};
 use crate::types::Distrust;
 
 /// The suffix of the temporary copy, which is created next to the snapshot file.
@@ -45,6 +47,8 @@ pub struct Salvaged {
     pub replayed: u64,
     /// Whether corruption of the log has lost acknowledged entries.
     pub lost_entries: bool,
+    /// Whether the source was a copy of `member`, which has no log.
+    pub lacks_log: bool,
     /// Why the node did not trust its state, or `None` if it did.
     pub distrusted: Option<Distrust>,
 }
@@ -70,19 +74,52 @@ pub async fn save_from_directory(
     if let Some(found) = [path, &copy].into_iter().find(|it| it.exists()) {
         return Err(already_exists(found));
     }
+    if let Some(links) = member_links::find_copy(data_dir).filter(|_| !holds_data(data_dir)) {
+        copy_links(&links, &copy, state.map_bytes)?;
+        let saved = save_and_remove(&copy, Ok(()), path, log, state).await?;
+        return Ok(Salvaged { lacks_log: true, ..saved });
+    }
     // Holding the lock keeps a node from starting on the directory.
     let original = DataDir::open_existing(data_dir)?;
     super::newer::refuse(original.path())?;
     let distrusted = DistrustMark::read(original.path())?;
     let copied = copy_parts(original.path(), &copy);
+    let saved = save_and_remove(&copy, copied, path, log, state).await?;
+    Ok(Salvaged { distrusted, ..saved })
+}
+
+/// Saves the copy if it was `copied` in full, and removes it in any case.
+async fn save_and_remove(
+    copy: &Path,
+    copied: Result<(), StorageError>,
+    path: &Path,
+    log: LogOptions,
+    state: StateOptions,
+) -> Result<Salvaged, StorageError> {
     let saved = match copied {
-        Ok(()) => save_copy(&copy, path, log, state).await,
+        Ok(()) => save_copy(copy, path, log, state).await,
         Err(error) => Err(error),
     };
-    let removed = fs::remove_dir_all(&copy);
+    let removed = fs::remove_dir_all(copy);
     let saved = saved?;
-    removed.map_err(|source| StorageError::io("remove", &copy, source))?;
-    Ok(Salvaged { distrusted, ..saved })
+    removed.map_err(|source| StorageError::io("remove", copy, source))?;
+    Ok(saved)
+}
+
+/// Creates a data directory with the state in `links`, and an empty log.
+fn copy_links(links: &Path, to: &Path, map_bytes: u64) -> Result<(), StorageError> {
+    let identity = Identity::read(&links.join(IDENTITY))?;
+    let node_id = identity.node_id;
+    DataDir::create_filled(to, identity, |directory| {
+        let state = directory.join(STATE);
+        let epoch = EpochDirectory::find(&state)?;
+        create_directories(&epoch.path())?;
+        copy(&links.join(DATABASE), &epoch.path().join(DATABASE))?;
+        // The node may have been writing while its file was copied.
+        verify(&epoch.path())?;
+        epoch.make_current()?;
+        reset(&directory.join(LOG), summary_of(&state, map_bytes)?.applied, node_id)
+    })
 }
 
 fn copy_parts(from: &Path, to: &Path) -> Result<(), StorageError> {
@@ -149,7 +186,8 @@ async fn save_stores(
     durable_file::sync_parent(path)?;
     let file = SnapshotFile::open(path)?;
     file.verify(|_| {})?;
-    Ok(Salvaged { file, replayed, lost_entries: log.lost().is_some(), distrusted: None })
+    let lost_entries = log.lost().is_some();
+    Ok(Salvaged { file, replayed, lost_entries, lacks_log: false, distrusted: None })
 }
 
 /// Applies every entry that the state lacks, and returns their number.

@@ -12,12 +12,11 @@
 //!
 //! The record is stored as postcard in an envelope (see `envelope`). Fields may only be appended.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::directory::member_links::head;
 use super::names::{STATE, STOPPED};
 use super::state::current_database;
 use super::{DataDir, StorageError, durable_file, envelope};
@@ -25,15 +24,12 @@ use super::{DataDir, StorageError, durable_file, envelope};
 /// The newest version of the file this release reads, and the one it writes.
 pub(super) const STOPPED_VERSION: u8 = 1;
 
-/// The length of a prefix of the database that contains both meta pages at any page size.
-const HEAD_BYTES: u64 = 2 * 64 * 1_024;
-
 /// A fingerprint of the state's database at shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stopped {
     /// The length of the file.
     file_bytes: u64,
-    /// The CRC-32 of its first [`HEAD_BYTES`], or of the whole file if that is shorter.
+    /// The CRC-32 of its [`head`].
     head_checksum: u32,
 }
 
@@ -64,10 +60,8 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
 fn read_head(path: &Path) -> Result<Stopped, StorageError> {
     let database = current_database(&path.join(STATE))?;
     let failed = |source| StorageError::io("read", &database, source);
-    let file = File::open(&database).map_err(failed)?;
-    let file_bytes = file.metadata().map_err(failed)?.len();
-    let mut head = Vec::new();
-    file.take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
+    let file_bytes = database.metadata().map_err(failed)?.len();
+    let head = head(&database).map_err(failed)?;
     Ok(Stopped { file_bytes, head_checksum: crc32fast::hash(&head) })
 }
 

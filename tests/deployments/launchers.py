@@ -58,7 +58,7 @@ def configuration_file(cluster):
             listed = member.listed()[member.name * 300]
             expect_equal(listed["peerURLs"] + listed["clientURLs"], [member.peer_url, member.url], "the URLs")
             expect((member.data / "member/wal").is_dir(), "RKE2 would not find the member")
-            expect((member.data / "member/snap/db").is_file(), "k0s would join again")
+            expect((member.data / "member/snap/db").exists(), "a launcher would join again")
         cluster.kill()
 
 
@@ -77,11 +77,12 @@ def guard(cluster):
         for forces in ("false", "true"):
             a.start(data_dir="copy", force_new_cluster=forces, **flags)
             expect(a.server.process.wait(TIMEOUT_S) != 0, a.server.log_tail())
-            expect(re.search("invalid database|file size too small|file not found", a.server.log.read_text()), a.server.log_tail())
+            expect(re.search("is a directory|file not found", a.server.log.read_text()), a.server.log_tail())
     a.program = cluster.program
     # etcd has created a database in the last copy.
     a.start(data_dir="copy").expect_exit(1, "move 'member' out of copy")
     shutil.rmtree("copy/member")
+    Path("copy/member").touch()
     a.start(data_dir="copy").wait_logged()
     expect(a.ctl("get", "k/000"), "the key is gone")
 

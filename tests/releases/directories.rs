@@ -95,8 +95,16 @@ fn nodes_of_0_6_open_whether_or_not_their_last_upgrade_was_finished() {
 
 #[test]
 #[ignore = "slow; run with cargo test -- --ignored"]
-fn an_unfinished_upgrade_to_0_5_or_0_6_keeps_the_formats_of_0_4() {
-    for fixture in ["07de2a6-unfinished-killed", "d76740b-unfinished-killed"] {
+fn nodes_of_0_7_open_whether_or_not_their_last_upgrade_was_finished() {
+    open_with_every_origin("c52a0819");
+}
+
+#[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
+fn an_unfinished_upgrade_to_0_5_or_later_keeps_the_formats_of_0_4() {
+    for fixture in
+        ["07de2a6-unfinished-killed", "d76740b-unfinished-killed", "c52a0819-unfinished-killed"]
+    {
         let site = open(fixture);
         let has_format = |number| {
             site.read("a/FORMAT").starts_with(format!("chainfire data format {number} ").as_bytes())
@@ -109,8 +117,8 @@ fn an_unfinished_upgrade_to_0_5_or_0_6_keeps_the_formats_of_0_4() {
 
 #[test]
 #[ignore = "slow; run with cargo test -- --ignored"]
-fn a_restored_and_defragmented_node_of_0_5_or_0_6_opens_with_its_rotated_key() {
-    for fixture in ["07de2a6-maintained", "d76740b-maintained"] {
+fn a_restored_and_defragmented_node_of_0_5_or_later_opens_with_its_rotated_key() {
+    for fixture in ["07de2a6-maintained", "d76740b-maintained", "c52a0819-maintained"] {
         let _site = open(fixture);
         assert_password('a');
     }
@@ -149,6 +157,34 @@ fn a_takeover_that_0_6_began_is_completed_from_every_step() {
     complete_takeover_from_every_step("d76740b-takeover");
 }
 
+#[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
+fn a_takeover_that_0_7_began_is_completed_from_every_step() {
+    complete_takeover_from_every_step("c52a0819-takeover");
+}
+
+/// Release 0.7 refuses a `member` that has any file but its own text.
+#[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
+fn the_member_of_0_7_refuses_cp_and_gets_the_data_once_the_rollback_is_given_up() {
+    let mut site = UnpackedFixture::unpack("c52a0819-takeover");
+    std::fs::rename(site.path("steps/serving"), site.path("a")).expect("renamed");
+    let text = site.read("a/member/snap/db");
+    site.start_as_etcd('a');
+    site.kill_all();
+    assert!(site.path("a/member/snap/db").is_dir());
+    let mut find = std::process::Command::new("find");
+    let files = find.args(["a/member", "!", "-type", "d"]).current_dir(site.path("")).output();
+    let files = String::from_utf8(files.expect("find").stdout).expect("text");
+    assert_eq!(Vec::from_iter(files.lines().map(|file| site.read(file))), [text.clone(), text]);
+
+    std::fs::remove_dir(site.path("a/member/rollback-to-0.7")).expect("an empty directory");
+    site.start_as_etcd('a');
+    site.kill_all();
+    site.run('e', "snapshot save copied.snap --from-data-dir a/member");
+    assert_eq!(site.run('e', "snapshot status copied.snap")["digest_ok"], true);
+}
+
 /// A staged delete is a large delete that is written to disk in steps. The node was killed between
 /// two of them. Returns the number of keys in its range once it has finished.
 fn complete_staged_delete(fixture: &str) -> Value {
@@ -177,4 +213,10 @@ fn the_staged_deletes_of_a_transaction_of_0_5_are_completed_around_a_new_key() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 fn the_staged_deletes_of_a_transaction_of_0_6_are_completed_around_a_new_key() {
     assert_eq!(complete_staged_delete("d76740b-staged"), 1);
+}
+
+#[test]
+#[ignore = "slow; run with cargo test -- --ignored"]
+fn the_staged_deletes_of_a_transaction_of_0_7_are_completed_around_a_new_key() {
+    assert_eq!(complete_staged_delete("c52a0819-staged"), 1);
 }

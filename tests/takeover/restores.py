@@ -38,7 +38,8 @@ def replace_member(member, wal=None):
 
 
 def copy_over_member(member):
-    run("cp", "--archive", restored_member(member), member.data)
+    """The directory `db` keeps cp from replacing it, but the other files arrive."""
+    refused(run, "cp", "--archive", restored_member(member), member.data, saying="cannot overwrite directory")
 
 
 def move_into_member(member):
@@ -82,8 +83,9 @@ def move_aside(*paths):
 
 
 def keep_chainfires(message):
-    found = re.search(r"move 'member' out of ([\w.]+)(?:, and put back any log-\* that you moved out of ([\w.]+))?\. To", message)
+    found = re.search(r"move 'member' out of ([\w.]+), and put an empty file in its place(?:, and put back any log-\* that you moved out of ([\w.]+))?\. To", message)
     move_aside(Path(found[1], "member"))
+    Path(found[1], "member").touch()
     for log in Path().glob("moved.wal/log-*"):
         log.rename(Path(found[2], log.name))
 
@@ -161,8 +163,9 @@ def restored_beside(cluster):
         # For etcd, the directory would now be empty.
         shutil.rmtree(member.data / "member")
         refused(restore_into, member, member.data, saying="not empty")
+        cluster.replace(member).expect_exit(1, "was moved, deleted or emptied")
+        (member.data / "member").touch()
         expect_value(cluster, member, LATER)
-        expect("move the whole data directory aside" in member.server.log.read_text(), member.server.log_tail())
         shutil.rmtree(member.data)
         member.data.mkdir(mode=0o700)
         database_of(member).parent.mkdir(parents=True)

@@ -21,7 +21,7 @@ use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
 use crate::node::takeover::forecast::{Findings, Forecast, REMOVED, Runs};
 use crate::node::takeover::source;
 use crate::storage::directory::takeover::{check_names, comes_from_etcd, has_etcd_data, progress};
-use crate::storage::directory::{check_one_store, holds_data};
+use crate::storage::directory::{check_member, holds_data};
 use crate::storage::environment::disk_space;
 use crate::{clock, entropy};
 
@@ -50,7 +50,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     let terminal = Terminal::standard();
     let data_dir = &config.data_dir;
     notes.iter().for_each(|note| terminal.warn(note));
-    check_one_store(data_dir, config.etcd_mode.as_ref().and_then(|mode| mode.wal_dir.as_deref()))?;
+    check_member(data_dir, config.etcd_mode.as_ref().and_then(|mode| mode.wal_dir.as_deref()))?;
     if holds_data(data_dir) {
         return Err(CommandError::Usage(format!(
             "{} already holds Chainfire's data",

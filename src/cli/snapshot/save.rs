@@ -92,6 +92,12 @@ pub(super) async fn from_data_dir(
          --new-cluster), and never restart a member of the old one",
         saved.replayed
     ));
+    if saved.lacks_log {
+        terminal.warn(
+            "a copy of 'member' has no log, so it lacks the last seconds of writes unless its \
+             member had stopped cleanly",
+        );
+    }
     if saved.lost_entries {
         terminal.warn(
             "the log of this node is corrupt, and entries that it had acknowledged are not in the \

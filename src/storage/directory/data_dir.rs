@@ -79,11 +79,12 @@ impl DataDir {
         contents::check_usable(&path)?;
         let lock = lock(&path)?;
         let fresh = !format::check(&path)?;
+        // The guard precedes `FORMAT`, so that a crash does not look like the deletion of `member`.
+        etcd_guard::place(&path);
         if fresh {
             contents::create_subdirectories(&path)?;
             finish(&path, &new())?;
         }
-        etcd_guard::place(&path);
         Ok((Self::open_locked(path, lock)?, fresh))
     }
 

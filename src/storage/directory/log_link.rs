@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use super::contents::create_directories;
 use super::data_dir::lock;
 use super::identity::Identity;
+use super::member_links::is_same_file;
 use crate::storage::StorageError;
 use crate::storage::durable_file::{self, sync_directory};
 use crate::storage::names::{IDENTITY, LOG};
@@ -57,7 +58,7 @@ pub fn move_to(data_dir: &Path, wal_dir: &Path) -> Result<(), StorageError> {
         let reason = "it is missing; mount its disk, correct --wal-dir, or move the log there";
         return Err(StorageError::io("find the log", &target, io::Error::other(reason)));
     }
-    if !is_same(&log, &target) {
+    if !is_same_file(&log, &target) {
         if log.symlink_metadata().is_ok() {
             remove(&replaced).and_then(|()| fs::rename(&log, &replaced)).map_err(failed)?;
         }
@@ -87,13 +88,6 @@ pub(in crate::storage) fn unlink(data_dir: &Path) -> Result<(), StorageError> {
         remove(&log).map_err(|source| StorageError::io("remove", &log, source))?;
     }
     create_directories(&log)
-}
-
-/// Compares device and inode, because two mounts of one volume have different paths.
-fn is_same(one: &Path, other: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-    id(one).is_some() && id(one) == id(other)
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

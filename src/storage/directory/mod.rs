@@ -10,7 +10,7 @@
 //! | `RESTORED` | the initial cluster that it was restored with | `restored` |
 //! | `RUNNING` | how commands reach the node, while it runs | `running` |
 //! | `FAULT` | one byte for each crash by a fault signal | `fault_mark` |
-//! | `member` | nothing; it keeps etcd from using the directory | `etcd_guard`, `two_stores` |
+//! | `member` | that etcd must not use the directory | `etcd_guard`, `member_links`, `two_stores` |
 
 pub mod claim;
 mod contents;
@@ -21,6 +21,7 @@ pub(super) mod format;
 pub mod identity;
 pub mod joining;
 pub mod log_link;
+pub mod member_links;
 pub mod restored;
 pub(crate) mod running;
 pub mod takeover;
@@ -38,4 +39,4 @@ pub use etcd_guard::fence_etcd_wal;
 pub use format::is_initialized;
 pub use identity::Identity;
 pub use joining::Joining;
-pub use two_stores::check_one_store;
+pub use two_stores::{check_member, check_one_store};

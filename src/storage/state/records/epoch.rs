@@ -18,7 +18,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::storage::directory::member_links;
 use crate::storage::environment::Environment;
+use crate::storage::names::DATABASE;
 use crate::storage::{StorageError, durable_file};
 
 const CURRENT: &str = "CURRENT";
@@ -131,7 +133,11 @@ impl EpochDirectory {
     /// Points `CURRENT` at this epoch. Its contents must already be durable.
     pub(crate) fn make_current(&self) -> Result<(), StorageError> {
         durable_file::sync_directory(&self.state)?;
-        durable_file::replace(&self.state.join(CURRENT), &encode(self.number))
+        durable_file::replace(&self.state.join(CURRENT), &encode(self.number))?;
+        if let Some(data_dir) = self.state.parent().filter(|it| member_links::exist(it)) {
+            member_links::link(data_dir, &self.path().join(DATABASE));
+        }
+        Ok(())
     }
 
     /// Removes the directory. An environment that is still open stays readable.
