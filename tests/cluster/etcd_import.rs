@@ -50,7 +50,7 @@ async fn a_cluster_is_copied_while_it_changes() {
     let endpoints = to.endpoints();
     let arguments = ["--endpoints", &endpoints, "import", "--from-etcd", &url];
     let mut import = Command::from(command(&arguments))
-        .args(["--etcd-user", &login, "--follow"])
+        .args(["--etcd-user", &login, "--follow", "--allow-new-revisions"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

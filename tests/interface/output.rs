@@ -93,6 +93,8 @@ async fn run(program: &Program, script: &str) -> Entries {
     let mut key = String::new();
     for line in script.lines().map(str::trim) {
         let typed = line.replace("LEASE", &lease).replace("ACCESS_KEY", &key);
+        // The store has keys, so an import must ask for a plain copy, in a way that each release has.
+        let typed = typed.replace("--from-etcd-snapshot", "--prefix k --from-etcd-snapshot");
         let input = if line == "txn" { "\nget k\nput t 1\ndel absent\n\n\n" } else { "" };
         let mut command = program.command(&format!("{typed} -o json --timeout 60s"));
         let output = finish(&mut command, input).await;

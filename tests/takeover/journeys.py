@@ -160,7 +160,7 @@ def restore_one(cluster):
     (member,) = cluster.members
     command = [cluster.chainfire, "--endpoints", f"{member.address}:2380", "--credentials", member.data / "root-credentials.toml"]
     # The importer shares the reader, and must accept the record that the bump adds.
-    run(*command, "import", "--dry-run", "--from-etcd-snapshot", member.data / "member.etcd/snap/db")
+    run(*command, "import", "--dry-run", "--allow-new-revisions", "--from-etcd-snapshot", member.data / "member.etcd/snap/db")
 
 
 def restore_with_password(cluster):

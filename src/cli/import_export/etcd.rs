@@ -16,7 +16,7 @@ use crate::access::Grants;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::grants;
-use crate::cli::parse::bytes::from_argument;
+use crate::cli::parse::bytes::{from_argument, non_empty};
 use crate::cli::seekable::open_seekable;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::{Progress, Terminal};
@@ -44,15 +44,18 @@ pub(in crate::cli) struct EtcdArguments {
     /// List what will not fit, and write nothing
     #[arg(long, requires = "etcd")]
     dry_run: bool,
-    /// Fail if revisions cannot be kept, instead of importing with new ones
+    /// Fail if revisions cannot be kept; this is the default without --prefix
     #[arg(long, requires = "etcd")]
     exact: bool,
+    /// If revisions cannot be kept, import with new ones instead of failing
+    #[arg(long, requires = "etcd", conflicts_with_all = ["exact", "abandon"])]
+    allow_new_revisions: bool,
     /// Delete keys that etcd lacks; in an exact import, also users without access keys, and roles
     #[arg(long, requires = "etcd")]
     prune: bool,
-    /// Import only keys with this prefix
-    #[arg(long, requires = "etcd", default_value = "", hide_default_value = true)]
-    prefix: OsString,
+    /// Import only keys with this prefix; they get new revisions
+    #[arg(long, requires = "etcd", value_parser = non_empty())]
+    prefix: Option<OsString>,
     /// Keep copying changes until interrupted
     #[arg(long, requires = "from_etcd", conflicts_with = "abandon")]
     follow: bool,
@@ -82,12 +85,13 @@ pub(super) async fn run(
     arguments: EtcdArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
+    let asks_for_plain_copy = arguments.allow_new_revisions || arguments.prefix.is_some();
     let options = Options {
-        range: KeyRange::prefix(from_argument(arguments.prefix)),
+        range: KeyRange::prefix(from_argument(arguments.prefix.unwrap_or_default())),
         follows: arguments.follow,
         prunes: arguments.prune,
         is_dry_run: arguments.dry_run,
-        must_be_exact: arguments.exact,
+        must_be_exact: arguments.exact || !asks_for_plain_copy,
         timeout: global.timeout,
     };
     let endpoints = EtcdEndpoints {

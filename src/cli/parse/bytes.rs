@@ -4,6 +4,18 @@ use std::ffi::OsString;
 use std::string::FromUtf8Error;
 
 use bytes::Bytes;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+
+/// An argument that is empty although it may not be.
+#[derive(Debug, thiserror::Error)]
+#[error("it is empty, perhaps because a variable is not set")]
+struct EmptyArgument;
+
+/// Parses an argument whose empty value would silently select something else.
+pub(in crate::cli) fn non_empty() -> impl TypedValueParser<Value = OsString> {
+    OsStringValueParser::new()
+        .try_map(|argument| if argument.is_empty() { Err(EmptyArgument) } else { Ok(argument) })
+}
 
 /// Returns the raw bytes of an argument.
 pub(in crate::cli) fn from_argument(argument: OsString) -> Bytes {

@@ -121,15 +121,20 @@ async fn an_interrupted_import_blocks_clients_until_it_is_abandoned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_into_a_store_in_use_keeps_its_keys_and_reports_that_it_is_not_exact() {
+async fn an_import_into_a_store_in_use_is_refused_unless_new_revisions_are_allowed() {
     let to = Cluster::single_node();
     let client = to.client();
     client.put("mine", "1").await.expect("the cluster serves");
+    for flags in [&[][..], &["--dry-run"], &["--prune"]] {
+        expect(import(&to, SNAPSHOT, flags), 1, &["keys of its own", "--allow-new-revisions"]);
+    }
+    assert_eq!(dump(&client).await.expect("the cluster serves").len(), 1);
     let messages =
         ["not exact: this store has keys of its own", "imported 303 keys", "\"mine\", were kept"];
-    expect(import(&to, SNAPSHOT, &[]), 0, &messages);
+    expect(import(&to, SNAPSHOT, &["--allow-new-revisions"]), 0, &messages);
     assert_eq!(revisions(&client, "mine").await, [2, 2, 1]);
-    expect(import(&to, SNAPSHOT, &["--prune"]), 0, &["\"mine\", were deleted"]);
+    let flags = ["--allow-new-revisions", "--prune"];
+    expect(import(&to, SNAPSHOT, &flags), 0, &["\"mine\", were deleted"]);
     assert_eq!(dump(&client).await.expect("the cluster serves").len(), 303);
 }
 
@@ -145,7 +150,7 @@ async fn a_restricted_user_learns_beforehand_which_keys_it_may_not_write() {
     access.add_user("ann").await.expect("the cluster serves");
     access.grant_role("ann", "k").await.expect("the cluster serves");
     run_ok(&["--endpoints", &to.endpoints(), "key", "create", "ann", "--out", text(&file)]);
-    let ann = ["--credentials", text(&file)];
+    let ann = ["--credentials", text(&file), "--allow-new-revisions"];
     expect(import(&to, SNAPSHOT, &ann), 1, &["key \"large\"", "listed above: 3"]);
     assert_eq!(dump(&client).await.expect("the cluster serves"), []);
     let flags = [&ann[..], &["--prefix", "k"]].concat();

@@ -2,8 +2,8 @@
 //! directory. The importer is a client of that store, and no node uses it.
 //!
 //! An administrator's import into an empty store is `exact`. It downloads a snapshot from a running
-//! etcd, so all three sources are read in the same way. Every other import is `plain`, and starts
-//! with a warning. After the first copy, both follow etcd's changes in the loop of `follow`.
+//! etcd, so all three sources are read in the same way. Every other import is `plain`, and runs only
+//! if the operator has asked for that. After the first copy, both follow etcd's changes in the loop of `follow`.
 //!
 //! # Invariants
 //! - etcd is only read.
@@ -123,7 +123,10 @@ pub async fn run(job: &mut Job<'_>, Source(source): Source) -> Result<(), Import
         }
     };
     if job.options.must_be_exact {
-        return Err(ImportError::Etcd(format!("the import cannot be exact: {reason}")));
+        return Err(ImportError::Etcd(format!(
+            "the import cannot be exact: {reason}. Nothing was written. To copy the keys with new \
+             revisions, use --allow-new-revisions"
+        )));
     }
     job.operator.warn(&format!(
         "the import is not exact: {reason}. Keys get new revisions and versions, which breaks \

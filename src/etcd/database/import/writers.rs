@@ -54,10 +54,12 @@ pub(super) async fn check_stopped(
     feed: &mut ChangeFeed,
 ) -> Result<(), ImportError> {
     let Some(write) = first_write(job, etcd, feed).await? else { return Ok(()) };
-    Err(ImportError::Etcd(format!("a program still writes to it: {write}; stop every writer")))
+    Err(ImportError::Etcd(format!(
+        "a program still writes to it: {write}; stop every writer, and import again"
+    )))
 }
 
-/// Warns if a copy of one revision is already outdated.
+/// Warns if a plain copy of one revision is already outdated.
 pub(super) async fn warn_unless_stopped(job: &Job<'_>, etcd: &mut Etcd, feed: &mut ChangeFeed) {
     let found = first_write(job, etcd, feed).await;
     let unknown = |error| Some(format!("its later changes cannot be read ({error})"));

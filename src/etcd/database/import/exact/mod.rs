@@ -102,8 +102,9 @@ async fn write(
     feed.copy_revision = job.summary.etcd_revision;
     if !job.options.follows {
         writer.finish(job).await?;
-        writers::warn_unless_stopped(job, etcd, feed).await;
-        return job.print_copied(true).map(|()| pairs);
+        job.print_copied(true)?;
+        // An exact copy is made to replace etcd, so one that is known to be outdated is no success.
+        return writers::check_stopped(job, etcd, feed).await.map(|()| pairs);
     }
     let mut sink = CheckedWriter::new(&mut writer);
     let mut follower = Follower::new(etcd, feed, &mut sink);
