@@ -53,7 +53,6 @@ mod top;
 pub mod version;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
@@ -191,8 +190,7 @@ fn dispatch<'a>(
 /// Prints the error as one line on standard error, and returns its exit code.
 fn report(error: &CommandError) -> ExitCode {
     if !error.is_silent() {
-        // If standard error fails, there is nowhere left to report that.
-        let _ = writeln!(std::io::stderr().lock(), "chainfire: {}", error.line());
+        terminal::print_message(&error.line());
     }
     ExitCode::from(error.code())
 }

@@ -1,13 +1,18 @@
 //! The output of commands: results on buffered standard output, and warnings and progress on
 //! standard error.
+//!
+//! Any line may hold another user's text. So a terminal gets no control characters but those of
+//! [`Terminal::raw`], and a pipe gets the bytes.
 
 use std::io::{self, BufRead as _, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::failure::CommandError;
 use super::global::{GlobalOptions, OutputFormat};
 use super::kubernetes;
+use super::print::escape::{escaped, inert, inert_json};
 use super::print::fields::write_fields;
 use crate::bounded::Bounded;
 use crate::clock;
@@ -18,6 +23,8 @@ const PLAIN_INTERVAL: Duration = Duration::from_secs(5);
 /// The destination of a command's result.
 pub(super) struct Terminal {
     out: Box<dyn Write>,
+    /// Whether the output is a terminal, not a pipe or a file.
+    is_terminal: bool,
     /// Whether JSON is written as lines of its fields.
     in_fields: bool,
     /// Whether Kubernetes objects are decoded.
@@ -27,7 +34,12 @@ pub(super) struct Terminal {
 impl Terminal {
     /// Writes to standard output.
     pub(super) fn standard() -> Self {
-        Self { out: Box::new(io::BufWriter::new(io::stdout())), in_fields: false, decodes: false }
+        Self {
+            out: Box::new(io::BufWriter::new(io::stdout())),
+            is_terminal: io::stdout().is_terminal(),
+            in_fields: false,
+            decodes: false,
+        }
     }
 
     /// Writes to standard output in the format that `--output` selects.
@@ -42,24 +54,37 @@ impl Terminal {
         if self.decodes { kubernetes::decode(value) } else { None }
     }
 
-    /// Writes raw bytes.
+    /// Writes bytes unchanged, even to a terminal. They must not come from the store.
     pub(super) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.out.write_all(bytes)
     }
 
-    /// Writes a line of raw bytes.
+    /// Writes text or a value, and a line feed.
     pub(super) fn line(&mut self, bytes: impl AsRef<[u8]>) -> io::Result<()> {
+        if self.is_terminal {
+            return writeln!(self.out, "{}", inert(bytes.as_ref()));
+        }
         self.out.write_all(bytes.as_ref())?;
         self.out.write_all(b"\n")
     }
 
+    /// Writes a key and a line feed. On a terminal, a key cannot pose as several lines.
+    pub(super) fn key(&mut self, key: &[u8]) -> io::Result<()> {
+        if self.is_terminal && key.contains(&b'\n') {
+            self.line(escaped(key))
+        } else {
+            self.line(key)
+        }
+    }
+
     /// Writes a value as one line of JSON, or one field per line with `--output fields`.
     pub(super) fn json(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
-        if self.in_fields {
-            return write_fields(&serde_json::to_value(value)?, &mut self.out);
+        if !self.is_terminal {
+            return write_json(value, self.in_fields, &mut self.out);
         }
-        serde_json::to_writer(&mut self.out, value)?;
-        self.out.write_all(b"\n")
+        let mut json = Vec::new();
+        write_json(value, self.in_fields, &mut json)?;
+        self.out.write_all(inert_json(&String::from_utf8_lossy(&json)).as_bytes())
     }
 
     /// Writes a warning to standard error.
@@ -69,8 +94,7 @@ impl Terminal {
 
     /// Writes a line to standard error, which scripts do not parse.
     pub(super) fn note(&self, message: &str) {
-        // If standard error fails, there is nowhere left to report that.
-        let _ = writeln!(io::stderr().lock(), "chainfire: {message}");
+        print_message(message);
     }
 
     /// Flushes the buffered output. Every command must call this before it returns.
@@ -79,18 +103,37 @@ impl Terminal {
     }
 }
 
+fn write_json(
+    value: &impl serde::Serialize,
+    in_fields: bool,
+    to: &mut impl Write,
+) -> io::Result<()> {
+    if in_fields {
+        return write_fields(&serde_json::to_value(value)?, to);
+    }
+    serde_json::to_writer(&mut *to, value)?;
+    to.write_all(b"\n")
+}
+
+/// Writes a line to standard error. It may quote a key or a name.
+pub(super) fn print_message(message: &str) {
+    // If standard error fails, there is nowhere left to report that.
+    let _ = writeln!(io::stderr().lock(), "chainfire: {}", inert(message.as_bytes()));
+}
+
 /// The maximum length of the reply to a prompt.
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
-/// Prompts for yes or no. Returns `None` unless the user is at a terminal.
-pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
+/// Fails unless a user at a terminal answers yes. A script gets `refusal`, and is told to use `--yes`.
+pub(super) fn confirm(question: &str, refusal: &str) -> Result<(), CommandError> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(None);
+        return Err(CommandError::Usage(format!("{refusal}; repeat with --yes")));
     }
     write!(io::stderr(), "{question} [y/N] ")?;
     let mut answer = String::new();
     Bounded::new(io::stdin().lock(), ANSWER_BYTES_MAX).read_line(&mut answer)?;
-    Ok(Some(["y", "yes"].contains(&answer.trim().to_lowercase().as_str())))
+    let agrees = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    if agrees { Ok(()) } else { Err(CommandError::Declined) }
 }
 
 /// Reports the progress of a long operation: a bar on a terminal, and otherwise a plain line every

@@ -94,7 +94,7 @@ def import_inexact(cluster):
 
 
 def import_files(cluster):
-    """An export and etcdctl's JSON keep only keys and values."""
+    """An export and etcdctl's JSON keep only keys and values, and no key that has a lease."""
     aged, member = cluster.start_aged(cluster.ours), cluster.members[0]
     cluster.tool(member, "export", "export.jsonl")
     cluster.tool(member, "export", "oldest.jsonl", f"--rev={aged.compacted}")
@@ -104,4 +104,4 @@ def import_files(cluster):
     for file, pairs in (("export.jsonl", aged.pairs), ("oldest.jsonl", aged.oldest_pairs), ("etcdctl.json", aged.pairs)):
         with Target.new(cluster) as target:
             target.run(file)
-            expect_same_part(file, target.observe().values(), {key: (it.value, 0) for key, it in pairs.items()})
+            expect_same_part(file, target.observe().values(), {key: (it.value, 0) for key, it in pairs.items() if not it.lease})

@@ -75,8 +75,11 @@ mod space;
 mod spare_follower;
 #[cfg(debug_assertions)]
 mod stream_faults;
+#[cfg(target_os = "linux")] // It needs util-linux's `script`.
+mod terminals;
 mod traces;
 mod trust;
 mod typed_input;
+mod unset_variables;
 mod wall_time;
 mod watches;

@@ -20,6 +20,25 @@ fn all_output(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_import_skips_and_counts_leased_keys_so_that_a_lock_does_not_outlive_its_holder() {
+    let cluster = Cluster::single_node();
+    let client = cluster.client();
+    let lease =
+        client.leases().grant(std::time::Duration::from_secs(3_600)).await.expect("granted");
+    client.put("lock", "held").lease(lease.id).await.expect("put");
+    client.put("plain", "1").await.expect("put");
+    let export = String::from_utf8(run(&cluster, &["export"], "").stdout).expect("JSON");
+    client.leases().revoke(lease.id).await.expect("revoked");
+    let of_etcdctl = r#"{"header":{},"kvs":[{"key":"bG9jaw==","value":"MQ==","lease":-7}]}"#;
+
+    let said = run(&cluster, &["import"], &export).stdout;
+    assert_eq!(said, b"imported 1 keys\nskipped 1 keys that were attached to a lease\n");
+    let said = run(&cluster, &["import", "-o", "json"], of_etcdctl).stdout;
+    assert_eq!(said, b"{\"imported\":0,\"skipped\":1}\n");
+    assert_eq!(client.get("lock").await.expect("read"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
     let cluster = Cluster::single_node();
     let client = cluster.client();
@@ -135,12 +154,13 @@ async fn a_watch_runs_its_command_also_for_a_value_that_no_variable_can_hold() {
     for value in [vec![0], vec![b'v'; longest], vec![b'v'; longest + 1], vec![b'v']] {
         client.put("k", value).await.expect("put");
     }
-    let script = "echo ${#CHAINFIRE_WATCH_VALUE}:$CHAINFIRE_WATCH_OMITTED >>\"$0\"";
+    let script =
+        "echo ${CHAINFIRE_WATCH_VALUE+${#CHAINFIRE_WATCH_VALUE}}:$CHAINFIRE_WATCH_OMITTED >>\"$0\"";
     let mut watch = command(&["--endpoints", &cluster.endpoints(), "watch", "k", "--rev", "1"]);
     watch.args(["--", "sh", "-c", script]).arg(&seen);
     let _watch = Process::start(&mut watch, &cluster.directory().join("watch.log"));
     let lines = || fs::read_to_string(&seen).ok().filter(|it| it.matches('\n').count() == 4);
-    assert_eq!(wait_for("four runs", lines), format!("0:VALUE\n{longest}:\n0:VALUE\n1:\n"));
+    assert_eq!(wait_for("four runs", lines), format!(":VALUE\n{longest}:\n:VALUE\n1:\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,10 @@ pub(in crate::cli) enum RoleCommand {
         permission: PermissionArgument,
         #[command(flatten)]
         keys: KeyArguments,
+        /// Allow an empty KEY to select every key; without it, a terminal is asked and a script
+        /// refused
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Revoke the permission for exactly this key or range
     #[command(alias = "revoke-permission")]

@@ -14,12 +14,12 @@ use serde::Serialize;
 use self::arguments::KeyCreateArguments;
 use super::failure::CommandError;
 use super::global::GlobalOptions;
-use super::terminal::Terminal;
+use super::terminal::{Terminal, confirm};
 use crate::auth::{Credentials, SecretKey};
 use crate::client::{Access, ChangeAccess};
 use crate::clock;
 use crate::types::access::ROOT;
-use crate::types::{CreatedKey, Permission};
+use crate::types::{CreatedKey, KeyRange, Permission};
 
 /// The JSON output of a change.
 #[derive(Debug, Serialize)]
@@ -101,9 +101,13 @@ pub(super) async fn role(
             let confirmation = format!("role {name} was removed");
             (access.remove_role(name), confirmation)
         }
-        RoleCommand::Grant { role, permission, keys } => {
+        RoleCommand::Grant { role, permission, keys, yes } => {
             let permission = Permission { kind: permission.into(), range: keys.range() };
-            let confirmation = format!("role {role} was granted {}", permission.kind.name());
+            if permission.range == KeyRange::all() && !yes {
+                let refusal = "the empty key selects every key, so nothing was granted";
+                confirm("Grant it on every key?", refusal)?;
+            }
+            let confirmation = format!("role {role} was granted {}", show::permission(&permission));
             (access.grant_permission(role, permission), confirmation)
         }
         RoleCommand::Revoke { role, keys } => {

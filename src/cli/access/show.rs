@@ -101,12 +101,14 @@ pub(super) fn role(role: &Role, json: bool, terminal: &mut Terminal) -> Result<(
 }
 
 fn permissions(granted: &[Permission], terminal: &mut Terminal) -> Result<(), CommandError> {
-    for Permission { kind, range } in granted {
-        let named = |prefix: &Bytes| format!(", the prefix \"{}\"", prefix.escape_ascii());
-        let prefix = range.as_prefix().map(named).unwrap_or_default();
-        terminal.line(format!("{} {}{prefix}", kind.name(), KeySpan::from(range)))?;
-    }
-    Ok(())
+    Ok(granted.iter().try_for_each(|granted| terminal.line(permission(granted)))?)
+}
+
+/// Describes a permission: its type and its range.
+pub(super) fn permission(Permission { kind, range }: &Permission) -> String {
+    let named = |prefix: &Bytes| format!(", the prefix \"{}\"", prefix.escape_ascii());
+    let prefix = range.as_prefix().map(named).unwrap_or_default();
+    format!("{} {}{prefix}", kind.name(), KeySpan::from(range))
 }
 
 /// Prints the output of `key list`.

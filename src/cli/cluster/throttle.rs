@@ -8,7 +8,7 @@ use clap::Args;
 use super::load;
 use crate::cli::failure::CommandError;
 use crate::cli::global::{GlobalOptions, duration};
-use crate::cli::parse::bytes::from_argument;
+use crate::cli::parse::bytes::{from_argument, non_empty};
 use crate::cli::print::escape::escaped;
 use crate::cli::terminal::Terminal;
 use crate::input;
@@ -32,7 +32,7 @@ pub(in crate::cli) struct ThrottleArguments {
     #[arg(long, value_name = "SIZE", value_parser = input::size, requires = "duration")]
     bytes: Option<u64>,
     /// Slow only the requests for keys with this prefix
-    #[arg(long, value_name = "PREFIX", requires = "duration")]
+    #[arg(long, value_name = "PREFIX", requires = "duration", value_parser = non_empty())]
     prefix: Option<OsString>,
     /// Refuse its requests for keys and end its watches; it can still renew leases
     #[arg(long, requires = "duration", conflicts_with_all = ["requests", "bytes", "prefix"])]

@@ -10,7 +10,7 @@ use clap::Args;
 use super::line::{ExportedPair, check_size};
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
-use crate::cli::parse::bytes::from_argument;
+use crate::cli::parse::bytes::{from_argument, non_empty};
 use crate::cli::print::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::Pages;
@@ -24,8 +24,8 @@ pub(in crate::cli) struct ExportArguments {
     #[arg(long, requires = "file")]
     pub(in crate::cli) force: bool,
     /// Export only keys with this prefix
-    #[arg(long, default_value = "")]
-    pub(in crate::cli) prefix: OsString,
+    #[arg(long, value_parser = non_empty())]
+    pub(in crate::cli) prefix: Option<OsString>,
     /// Export this revision; 0 = the current one
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(in crate::cli) rev: u64,
@@ -41,21 +41,34 @@ pub(in crate::cli) async fn run(
 ) -> Result<(), CommandError> {
     let output = arguments.file.map(|path| Output::new(&path, arguments.force)).transpose()?;
     let client = global.client()?.connect().await?;
-    let mut range = client.prefix(from_argument(arguments.prefix)).revision(arguments.rev);
+    let prefix = from_argument(arguments.prefix.unwrap_or_default());
+    let mut range = client.prefix(prefix).revision(arguments.rev);
     if arguments.serializable {
         range = range.serializable();
     }
-    let Some(output) = output else {
-        return export(range.pages(), BufWriter::new(io::stdout()), terminal).await;
+    let pages = range.pages();
+    let too_large = match output {
+        None => export(pages, BufWriter::new(io::stdout()), terminal).await?,
+        Some(output) => match output.stream()? {
+            Some(stream) => export(pages, BufWriter::new(stream), terminal).await?,
+            None => export_to(pages, &output, terminal).await?,
+        },
     };
-    match output.stream()? {
-        Some(stream) => export(range.pages(), BufWriter::new(stream), terminal).await,
-        None => export_to(range.pages(), &output, terminal).await,
+    if too_large > 0 {
+        return Err(CommandError::Refused(format!(
+            "the export is complete, but 'import' will refuse it because of {too_large} large \
+             values; for a backup, use 'chainfire snapshot save'"
+        )));
     }
+    Ok(())
 }
 
 /// Writes to a staging file, and moves it to the destination once it is complete and synced.
-async fn export_to(pages: Pages, output: &Output, terminal: &Terminal) -> Result<(), CommandError> {
+async fn export_to(
+    pages: Pages,
+    output: &Output,
+    terminal: &Terminal,
+) -> Result<u64, CommandError> {
     let partial = output.staging_path(".partial");
     let failed = |source| CommandError::File { path: output.path().to_owned(), source };
     let file = open_staged(&partial).map_err(failed)?;
@@ -65,9 +78,11 @@ async fn export_to(pages: Pages, output: &Output, terminal: &Terminal) -> Result
         Ok(handle) => export(pages, BufWriter::new(handle), terminal).await,
         Err(source) => Err(failed(source)),
     };
-    let published = exported
-        .and_then(|()| file.sync_all().map_err(failed))
-        .and_then(|()| output.publish(&partial));
+    let published = exported.and_then(|too_large| {
+        file.sync_all().map_err(failed)?;
+        output.publish(&partial)?;
+        Ok(too_large)
+    });
     if published.is_err() {
         // The first error is returned. If the file cannot be removed, its name shows that it is
         // partial.
@@ -76,11 +91,13 @@ async fn export_to(pages: Pages, output: &Output, terminal: &Terminal) -> Result
     published
 }
 
+/// Returns the number of pairs that are too large to import.
 async fn export(
     mut pages: Pages,
     mut out: impl Write,
     terminal: &Terminal,
-) -> Result<(), CommandError> {
+) -> Result<u64, CommandError> {
+    let mut too_large = 0;
     let mut progress = Progress::start("keys exported", None);
     let mut first = true;
     while let Some(page) = pages.next().await? {
@@ -92,6 +109,7 @@ async fn export(
         for pair in page.kvs {
             if let Err(reason) = check_size(&pair.key, &pair.value) {
                 terminal.warn(&format!("'import' will refuse this export: {reason}"));
+                too_large += 1;
             }
             serde_json::to_writer(&mut out, &ExportedPair::from(pair)).map_err(io::Error::from)?;
             out.write_all(b"\n")?;
@@ -100,5 +118,5 @@ async fn export(
     }
     out.flush()?;
     progress.finish();
-    Ok(())
+    Ok(too_large)
 }

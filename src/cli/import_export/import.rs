@@ -4,6 +4,9 @@
 //! last line wins, as in a sequential import. The first error stops the import once all writes in
 //! flight have completed, and the acknowledged ones are counted.
 //!
+//! A pair with a lease is skipped. Without its lease it would never expire, so a lock would be held
+//! for ever.
+//!
 //! A regular file is read twice, so that an invalid or oversized pair is found before the first write.
 
 use std::collections::HashSet;
@@ -89,14 +92,14 @@ pub(in crate::cli) async fn run(
     progress.finish();
     outcome.map_err(|source| CommandError::Import { written, source: Box::new(source) })?;
     if global.json() {
-        terminal.json(&serde_json::json!({ "imported": written }))?;
+        terminal.json(&serde_json::json!({ "imported": written, "skipped": leased }))?;
     } else {
         terminal.line(format!("imported {written} keys"))?;
         if leased > 0 {
-            terminal.line(format!("{leased} of them had a lease, which was not imported"))?;
+            terminal.line(format!("skipped {leased} keys that were attached to a lease"))?;
         }
     }
-    if written == 0 {
+    if written == 0 && leased == 0 {
         writeln!(io::stderr(), "the input has no keys")?;
     }
     if flagged > 0 {
@@ -247,6 +250,10 @@ impl Import {
                 }
                 None => break,
             };
+            if pair.lease != 0 {
+                self.leased += 1;
+                continue;
+            }
             let key = pair.key.0.clone();
             while outcome.is_ok()
                 && (in_flight.len() >= self.in_flight_max || self.keys_in_flight.contains(&key))
@@ -255,7 +262,6 @@ impl Import {
                 outcome = self.count(done);
             }
             if outcome.is_ok() {
-                self.leased += u64::from(pair.lease != 0);
                 self.flagged += u64::from(pair.has_flags);
                 self.keys_in_flight.insert(key.clone());
                 let put = self.client.put(key.clone(), pair.value.0);

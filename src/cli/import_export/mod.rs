@@ -1,9 +1,8 @@
 //! `export` and `import`: every pair as a line of JSON.
 //!
 //! A line is `{"key": BASE64, "value": BASE64, "lease": N, "version": N}`. The lines are in key
-//! order, and all are read at one revision. An import stores only the key and the value: leases
-//! belong to the cluster that granted them, and versions restart. An export after an import
-//! therefore has the same keys and values.
+//! order, and all are read at one revision. An import stores only the key and the value, so versions
+//! restart. It skips the keys that have a lease, which belongs to the cluster that granted it.
 
 mod document;
 #[cfg(feature = "etcd")]

@@ -21,9 +21,16 @@ pub(in crate::cli) struct DeleteArguments {
     /// Also print the deleted keys and values
     #[arg(long)]
     pub(in crate::cli) prev_kv: bool,
-    /// Do not ask before deleting every key
+    /// Allow an empty KEY to delete every key; without it, a terminal is asked and a script refused
     #[arg(long, short)]
     yes: bool,
+}
+
+impl DeleteArguments {
+    /// Returns whether it would delete every key without `--yes`, as an unset variable makes it.
+    pub(in crate::cli) fn needs_consent(&self) -> bool {
+        !self.yes && self.keys.clone().range() == KeyRange::all()
+    }
 }
 
 pub(in crate::cli) async fn run(
@@ -32,10 +39,10 @@ pub(in crate::cli) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let client = global.one_shot_client()?.connect().await?;
-    let range = arguments.keys.range();
-    if range == KeyRange::all() && !arguments.yes && confirm("Delete every key?")? == Some(false) {
-        return Err(CommandError::Declined);
+    if arguments.needs_consent() {
+        confirm("Delete every key?", "the empty key selects every key, so nothing was deleted")?;
     }
+    let range = arguments.keys.range();
     let mut delete = client.delete_range(range.clone());
     if arguments.prev_kv {
         delete = delete.prev_kv();

@@ -250,7 +250,7 @@ fn print(
 fn print_in_style(style: Style, terminal: &mut Terminal, pair: &KeyValue) -> std::io::Result<()> {
     match style {
         Style::Pairs => print_pair(terminal, pair),
-        Style::Keys => terminal.line(&pair.key),
+        Style::Keys => terminal.key(&pair.key),
         Style::Values => match terminal.decoded(&pair.value) {
             Some(object) => terminal.line(object),
             None => terminal.line(&pair.value),

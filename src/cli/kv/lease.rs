@@ -118,6 +118,9 @@ fn status_line(lease: LeaseId, status: Option<&LeaseStatus>, keys: bool) -> Stri
     if keys {
         let names: Vec<_> = status.keys.iter().map(|key| String::from_utf8_lossy(key)).collect();
         line += &format!(", attached keys([{}])", names.join(" "));
+        if status.more_keys {
+            line += " and more keys than one response can list";
+        }
     }
     line
 }

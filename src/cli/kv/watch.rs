@@ -1,7 +1,6 @@
 //! `watch`: prints every change as it happens, until interrupted.
 
 use std::ffi::OsString;
-use std::io::Write;
 
 use clap::Args;
 use serde::Serialize;
@@ -12,7 +11,7 @@ use crate::cli::parse::bytes::to_argument;
 use crate::cli::parse::keys::KeyArguments;
 use crate::cli::print::escape::escaped;
 use crate::cli::print::json::{PairJson, print_pair};
-use crate::cli::terminal::Terminal;
+use crate::cli::terminal::{Terminal, print_message};
 use crate::cli::{child, kubernetes};
 use crate::client::Changes;
 use crate::types::WatchEvent;
@@ -37,7 +36,7 @@ pub(in crate::cli) struct WatchArguments {
     progress: bool,
     /// Run this command for each event, with CHAINFIRE_WATCH_REVISION, _EVENT_TYPE (PUT or DELETE),
     /// _KEY and _VALUE in its environment. A key or value with a NUL byte, or of about 128 KiB or
-    /// more, is passed empty and named in _OMITTED
+    /// more, is left unset and named in _OMITTED
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -100,35 +99,34 @@ fn changed_fields(terminal: &Terminal, event: &WatchEvent) -> Option<String> {
     kubernetes::difference(&before, &terminal.decoded(&event.kv.value)?)
 }
 
-/// A key or value that no variable can hold is left empty, and named in `CHAINFIRE_WATCH_OMITTED`.
-fn environment(event: &WatchEvent) -> [(&'static str, OsString); 5] {
-    let mut omitted = Vec::new();
-    let mut text = |name: &'static str, bytes: &[u8]| {
-        let fits = bytes.len() <= VARIABLE_BYTES_MAX && !bytes.contains(&0);
-        fits.then(|| to_argument(bytes.to_vec()).ok()).flatten().unwrap_or_else(|| {
-            omitted.push(name);
-            OsString::new()
-        })
-    };
-    let key = text("KEY", &event.kv.key);
-    let value = text("VALUE", &event.kv.value);
+/// A key or value that no variable can hold is named in `CHAINFIRE_WATCH_OMITTED`. Its variable is
+/// not set, so that it cannot be taken for an empty one.
+fn environment(event: &WatchEvent) -> Vec<(&'static str, OsString)> {
     let revision = event.kv.mod_revision;
-    let omitted = omitted.join(" ");
-    if !omitted.is_empty() {
-        // The command learns of it through its environment, even if this write fails.
-        let _ = writeln!(
-            std::io::stderr(),
-            "chainfire: revision {revision}: {omitted} has a NUL byte or is too long for a \
-             variable, and is passed empty"
-        );
-    }
-    [
+    let mut variables = vec![
         ("CHAINFIRE_WATCH_REVISION", revision.to_string().into()),
         ("CHAINFIRE_WATCH_EVENT_TYPE", kind(event).into()),
-        ("CHAINFIRE_WATCH_KEY", key),
-        ("CHAINFIRE_WATCH_VALUE", value),
-        ("CHAINFIRE_WATCH_OMITTED", omitted.into()),
-    ]
+    ];
+    let mut omitted = Vec::new();
+    for (variable, name, bytes) in [
+        ("CHAINFIRE_WATCH_KEY", "KEY", &event.kv.key),
+        ("CHAINFIRE_WATCH_VALUE", "VALUE", &event.kv.value),
+    ] {
+        let fits = bytes.len() <= VARIABLE_BYTES_MAX && !bytes.contains(&0);
+        match fits.then(|| to_argument(bytes.to_vec())) {
+            Some(Ok(text)) => variables.push((variable, text)),
+            _ => omitted.push(name),
+        }
+    }
+    let omitted = omitted.join(" ");
+    if !omitted.is_empty() {
+        print_message(&format!(
+            "revision {revision}: {omitted} has a NUL byte or is too long for a variable, and is \
+             not set; read it with 'chainfire get --rev {revision}'"
+        ));
+    }
+    variables.push(("CHAINFIRE_WATCH_OMITTED", omitted.into()));
+    variables
 }
 
 /// One line of JSON.

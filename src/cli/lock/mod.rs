@@ -22,7 +22,7 @@ use serde_json::json;
 use super::child;
 use super::failure::CommandError;
 use super::global::{GlobalOptions, duration};
-use super::parse::bytes::{from_argument, to_argument};
+use super::parse::bytes::{from_argument, non_empty, to_argument};
 use super::signals::{Signals, terminate_by};
 use super::terminal::Terminal;
 use crate::client::{Failure, Leader, Lock, TakeLock};
@@ -32,6 +32,7 @@ use crate::json::Base64;
 #[derive(Clone, Debug, Args)]
 pub(super) struct LockArguments {
     /// The lock name
+    #[arg(value_parser = non_empty())]
     name: OsString,
     #[command(flatten)]
     hold: HoldArguments,
@@ -48,6 +49,7 @@ pub(super) struct LockArguments {
 #[derive(Clone, Debug, Args)]
 pub(super) struct ElectArguments {
     /// The election name
+    #[arg(value_parser = non_empty())]
     name: OsString,
     /// The value to publish as the leader
     #[arg(required_unless_present = "listen", conflicts_with = "listen")]
@@ -84,7 +86,7 @@ pub(super) async fn lock(
         if global.json() {
             terminal.json(&json!({ "key": Base64(lock.key().clone()), "token": lock.token() }))?;
         } else {
-            terminal.line(lock.key())?;
+            terminal.key(lock.key())?;
             terminal.line(format!("token {}", lock.token()))?;
         }
         terminal.flush()?;
@@ -125,7 +127,7 @@ fn print_leader(
         let value = Base64(value.clone());
         terminal.json(&json!({ "key": key, "value": value, "token": token }))?;
     } else {
-        terminal.line(key)?;
+        terminal.key(key)?;
         terminal.line(value)?;
     }
     Ok(terminal.flush()?)

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use clap::Args;
 
-use super::bytes::from_argument;
+use super::bytes::{from_argument, non_empty};
 use crate::cli::failure::CommandError;
 use crate::types::KeyRange;
 
@@ -14,7 +14,7 @@ pub(in crate::cli) struct KeyArguments {
     /// The key
     pub(in crate::cli) key: OsString,
     /// The end of a range that starts at KEY, exclusive
-    #[arg(conflicts_with_all = ["prefix", "from_key"])]
+    #[arg(conflicts_with_all = ["prefix", "from_key"], value_parser = non_empty())]
     pub(in crate::cli) range_end: Option<OsString>,
     /// Select all keys that start with KEY
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t, default_missing_value = "true")]

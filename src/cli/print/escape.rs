@@ -1,5 +1,7 @@
-//! Escapes user data for a terminal. The result is one line without control characters, and
-//! different inputs look different.
+//! Escapes user data for a terminal.
+//!
+//! A name, such as a key, becomes one line in which different inputs look different. Any other text
+//! keeps its lines, and loses only what a terminal would act on.
 
 use std::fmt::Write;
 
@@ -34,6 +36,42 @@ pub(in crate::cli) fn escaped_part(bytes: &[u8]) -> String {
     text
 }
 
+/// Escapes invalid bytes and the characters that a terminal would act on, and nothing else.
+pub(in crate::cli) fn inert(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if is_active(character) {
+                text.push_str(&escaped_part(character.encode_utf8(&mut [0; 4]).as_bytes()));
+            } else {
+                text.push(character);
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+/// Like [`inert`] for JSON, which keeps its meaning.
+pub(in crate::cli) fn inert_json(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for character in json.chars() {
+        if is_active(character) {
+            write!(text, r"\u{:04x}", u32::from(character))
+                .expect("writing to a String cannot fail");
+        } else {
+            text.push(character);
+        }
+    }
+    text
+}
+
+/// Returns whether a character controls a terminal, or reorders the text after it.
+fn is_active(character: char) -> bool {
+    let reorders = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    reorders || character.is_control() && !matches!(character, '\n' | '\t')
+}
+
 /// Returns the width of a text in terminal columns.
 pub(in crate::cli) fn columns(text: &str) -> usize {
     ratatui::text::Span::raw(text).width()
@@ -58,6 +96,18 @@ pub(in crate::cli) fn is_invisible(character: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn inert_text_loses_only_what_a_terminal_acts_on() {
+        let ordinary = "a\tb\n c\\d é\u{a0}👩\u{200d}💻 שלום";
+        assert_eq!(inert(ordinary.as_bytes()), ordinary);
+        let active = "\x1b]0;t\x07\r\x7f\u{9b}\u{202e}";
+        assert_eq!(inert(active.as_bytes()), r"\x1b]0;t\x07\x0d\x7f\u{9b}\u{202e}");
+        assert_eq!(inert(b"\x9b2J"), r"\x9b2J");
+        let json = inert_json(&serde_json::to_string(active).unwrap());
+        assert!(json.bytes().all(|byte| byte.is_ascii_graphic()), "{json}");
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), active);
+    }
 
     #[test]
     fn invisible_characters_are_escaped() {

@@ -13,13 +13,13 @@ use crate::types::{
     TxnOperationResponse, TxnResponse,
 };
 
-/// Prints the key on one line and the value on the next, as raw bytes unless the value is decoded.
+/// Prints the key on one line and the value on the next.
 pub(in crate::cli) fn print_pair(terminal: &mut Terminal, pair: &KeyValue) -> io::Result<()> {
     if let Some(object) = terminal.decoded(&pair.value) {
         terminal.line(escaped(&pair.key))?;
         return terminal.line(object);
     }
-    terminal.line(&pair.key)?;
+    terminal.key(&pair.key)?;
     terminal.line(&pair.value)
 }
 

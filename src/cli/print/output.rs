@@ -7,7 +7,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -141,6 +141,10 @@ impl Output {
             }
             Destination::Stream => {
                 if let Some(mut stream) = self.stream()? {
+                    if stream.is_terminal() {
+                        let advice = "a terminal cannot show binary data; give a file or a pipe";
+                        return Err(CommandError::Usage(advice.to_owned()));
+                    }
                     let copied =
                         File::open(complete).and_then(|mut from| io::copy(&mut from, &mut stream));
                     copied.map_err(failed)?;

@@ -24,6 +24,7 @@ use self::source::{Pages, RangeAtRevision, SourceArguments};
 use super::failure::CommandError;
 use super::global::GlobalOptions;
 use super::grants;
+use super::parse::bytes::non_empty;
 use super::parse::keys::{KeyArguments, one_prefix};
 use super::print::shell::quoted_bytes;
 use super::terminal::{Progress, Terminal, confirm};
@@ -46,7 +47,7 @@ pub(super) struct RollbackArguments {
     #[arg(required_unless_present = "prefix")]
     key: Option<OsString>,
     /// The end of a range that starts at KEY, exclusive
-    #[arg(conflicts_with_all = ["prefix", "from_key"])]
+    #[arg(conflicts_with_all = ["prefix", "from_key"], value_parser = non_empty())]
     range_end: Option<OsString>,
     /// Select all keys that start with KEY, or with PREFIX; '' for every key
     #[arg(long)]
@@ -257,11 +258,7 @@ pub(super) async fn run(
     }
     if !arguments.yes {
         let question = format!("Change {total} keys back to revision {}?", earlier.revision);
-        let not_interactive =
-            || CommandError::Usage("nothing was changed; repeat with --yes".to_owned());
-        if !confirm(&question)?.ok_or_else(not_interactive)? {
-            return Err(CommandError::Declined);
-        }
+        confirm(&question, "nothing was changed")?;
     }
     let mut done = 0;
     let applied = apply(changes(), total, &mut done).await;

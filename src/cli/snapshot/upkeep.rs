@@ -79,11 +79,7 @@ pub(super) async fn prune(
         expired.extend(is_expired.then_some((archive, objects)));
     }
     if !expired.is_empty() && !arguments.yes {
-        let not_interactive =
-            || CommandError::Usage("nothing was deleted; repeat with --yes".to_owned());
-        if !confirm("Delete them for good?")?.ok_or_else(not_interactive)? {
-            return Err(CommandError::Declined);
-        }
+        confirm("Delete them for good?", "nothing was deleted")?;
     }
     let urls = Vec::from_iter(expired.iter().map(|(archive, _)| archive.url()));
     for (archive, objects) in &expired {

@@ -11,6 +11,8 @@ pub(in crate::cli) enum SyntaxError {
     Request(#[from] clap::Error),
     #[error("malformed request: a put needs a value here; write put KEY VALUE")]
     NoValue,
+    #[error("the empty key selects every key; to delete them all, add --yes to this line")]
+    DeletesEveryKey,
     #[error(transparent)]
     Token(#[from] TokenError),
 }

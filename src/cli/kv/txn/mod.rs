@@ -60,6 +60,11 @@ pub(in crate::cli) async fn run(
         failure: lines.list(FAILURE, syntax::request_parser())?,
     };
     lines.expect_end()?;
+    // Empty input usually means that the producer of the transaction failed.
+    if request.compares.is_empty() && request.success.is_empty() && request.failure.is_empty() {
+        let advice = "the input has no comparison and no request; see 'chainfire txn --help'";
+        return Err(CommandError::Usage(advice.to_owned()));
+    }
     let client = global.one_shot_client()?.connect().await?;
     let response = client.txn(request.into()).await?;
     if global.json() {

@@ -64,6 +64,7 @@ fn request(command: &mut clap::Command, line: &str) -> Result<TxnOperation, Synt
     match parsed? {
         RequestLine::Put(put) => self::put(put),
         RequestLine::Get(get) => Ok(TxnOperation::Range(range(get))),
+        RequestLine::Del(delete) if delete.needs_consent() => Err(SyntaxError::DeletesEveryKey),
         RequestLine::Del(delete) => Ok(TxnOperation::DeleteRange(DeleteRangeRequest {
             range: delete.keys.range(),
             prev_kv: delete.prev_kv,
