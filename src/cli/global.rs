@@ -93,7 +93,7 @@ pub(super) struct GlobalOptions {
 /// The values of `--output`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
-    /// Human-readable; keys and values as raw bytes
+    /// Human-readable; a pipe gets the bytes of keys and values, and a terminal escapes
     #[default]
     #[value(alias = "simple", alias = "table")]
     Text,

@@ -96,7 +96,7 @@ async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
     assert!(applied.status.success(), "{}", applied.stderr.escape_ascii());
     assert!(contents(&client).await == expected);
 
-    let deleted = run(&["del", "", "--prefix"]);
+    let deleted = run(&["del", "", "--prefix", "--yes"]);
     assert_eq!(deleted.stdout, format!("{}\n", expected.len()).as_bytes());
     let hint = String::from_utf8(deleted.stderr).expect("valid UTF-8");
     let before = hint.split_whitespace().last().expect("a revision");
@@ -142,6 +142,7 @@ async fn a_value_that_is_too_large_stops_a_rollback_or_an_import_before_the_firs
     let file = cluster.directory().join("export");
     let exported = chainfire(&["--endpoints", &endpoints, "export", text(&file)]);
     assert!(String::from_utf8_lossy(&exported.stderr).contains("this export: key \"b\""));
+    assert_eq!(exported.status.code(), Some(1));
     client.delete_range(KeyRange::all()).await.expect("deleted");
 
     let rollback = ["--endpoints", &endpoints, "rollback", "--prefix", "", "--rev", &revision];
