@@ -1,10 +1,10 @@
 //! Stored text stays text on a terminal, and a pipe gets its bytes.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use crate::cluster::harness::{Cluster, chainfire, root_credentials_file};
-use crate::support::launch::PROGRAM;
+use crate::support::launch::{PROGRAM, patient_command};
 
 /// Sets the title and clears the screen, also by the one-character form of `ESC [`.
 const HOSTILE: &str = "\x1b]0;title\x07\x1b[2J\u{9b}2J";
@@ -17,7 +17,7 @@ fn on_terminal(cluster: &Cluster, line: &str) -> String {
     let line = format!(
         "cf() {{ {PROGRAM} --endpoints {endpoints} \"$@\" 2>&1 >&3 | cat; }}; exec 3>&1; {line}"
     );
-    let mut command = Command::new("script");
+    let mut command = patient_command("script");
     command.args(["-qec", &line, "/dev/null"]).env("SHELL", "/bin/sh");
     command.env("CHAINFIRE_CREDENTIALS", root_credentials_file());
     let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script");

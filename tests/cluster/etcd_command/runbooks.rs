@@ -1,13 +1,12 @@
 //! Runbooks for etcd that copy, move or delete `member` do what they did on etcd, or fail.
 
 use std::fs;
-use std::process::Command;
 
 use tempfile::TempDir;
 
 use super::Member;
 use crate::cluster::harness::chainfire;
-use crate::support::launch::{PROGRAM, Process};
+use crate::support::launch::{PROGRAM, Process, patient_command};
 
 /// A lone member, whose data directory is `a.etcd`.
 struct Host {
@@ -22,7 +21,7 @@ impl Host {
 
     /// Returns whether a shell line succeeds. `$cf` is the program.
     fn shell(&self, line: &str) -> bool {
-        let mut command = Command::new("sh");
+        let mut command = patient_command("sh");
         command.args(["-ec", line]).env("cf", PROGRAM).current_dir(self.directory.path());
         command.status().expect("a shell").success()
     }
