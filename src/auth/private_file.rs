@@ -85,6 +85,9 @@ pub(crate) enum IfExposed {
     /// As in etcd. Kubernetes sets the modes in volumes, and its default for a Secret is 0644.
     #[cfg_attr(not(feature = "server"), expect(dead_code))]
     Warn,
+    /// For a file that is read again and again.
+    #[cfg_attr(not(feature = "server"), expect(dead_code))]
+    Allow,
 }
 
 /// Reads a file that only its owner can read.
@@ -99,7 +102,9 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
 pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<String>, KeyFileError> {
     let failed = |source| KeyFileError::Io { action: "read", path: path.to_owned(), source };
     let file = File::open(path).map_err(failed)?;
-    if let Some(mode) = exposed_mode(&file.metadata().map_err(failed)?) {
+    if exposed != IfExposed::Allow
+        && let Some(mode) = exposed_mode(&file.metadata().map_err(failed)?)
+    {
         if exposed == IfExposed::Refuse {
             return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
         }

@@ -18,8 +18,8 @@ pub enum SetupError {
     )]
     InvalidVariable { name: String },
     #[error(
-        "no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or see \
-         /usr/share/doc/chainfire/operations/archive.md"
+        "no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_SHARED_CREDENTIALS_FILE, or see /usr/share/doc/chainfire/operations/archive.md"
     )]
     NoCredentials,
     #[error(

@@ -1,6 +1,7 @@
 //! An S3 client from the `AWS_*` variables.
 
 mod checksum;
+mod credentials_file;
 mod dial;
 mod error;
 mod http;
@@ -9,6 +10,7 @@ mod proxy;
 use std::env;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::http::Uri;
@@ -16,6 +18,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use self::checksum::OptionalChecksum;
+use self::credentials_file::CredentialsFile;
 pub(super) use self::error::{SetupError, advice, response};
 use self::http::Connector;
 use crate::net::TlsClient;
@@ -98,16 +101,15 @@ fn from_environment() -> Result<AmazonS3Builder, SetupError> {
             builder = builder.with_config(key, value);
         }
     }
-    if !CREDENTIAL_SOURCES
-        .iter()
-        .any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some()))
-    {
-        return Err(match builder.get_config_value(&Key::ContainerCredentialsFullUri) {
-            Some(_) => SetupError::NoTokenFile,
-            None => SetupError::NoCredentials,
-        });
+    let is_set = |key: &Key| builder.get_config_value(key).is_some();
+    if CREDENTIAL_SOURCES.iter().any(|keys| keys.iter().all(is_set)) {
+        return Ok(builder);
     }
-    Ok(builder)
+    match CredentialsFile::from_environment() {
+        Some(file) => Ok(builder.with_credentials(Arc::new(file))),
+        None if is_set(&Key::ContainerCredentialsFullUri) => Err(SetupError::NoTokenFile),
+        None => Err(SetupError::NoCredentials),
+    }
 }
 
 fn load_tls() -> Result<Option<TlsClient>, SetupError> {
