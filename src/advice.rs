@@ -62,6 +62,10 @@ pub enum Advice {
     RenewCertificate,
     /// The setting that enables continuous backup.
     ArchiveSetting,
+    /// The flags with which a new cluster takes the cluster key in `FILE`.
+    BootstrapWithKey,
+    /// How to show a member a copy of its cluster key.
+    NameKeyCopy,
     /// The command that defragments a member.
     Defragment,
     /// A setting, by its key in the configuration file.
@@ -149,6 +153,13 @@ impl Advice {
                 ("renew it", "renew it, under kubeadm with 'kubeadm certs renew all'")
             }
             Self::ArchiveSetting => ("backup.archive", "--archive"),
+            Self::BootstrapWithKey => {
+                ("--cluster-key FILE and --initial-cluster", "--cluster-key FILE")
+            }
+            Self::NameKeyCopy => (
+                "restart the member with --cluster-key COPY",
+                "put the copy beside --peer-key-file, or restart the member with --cluster-key COPY",
+            ),
             Self::Defragment => ("'chainfire defragment'", "'etcdctl defrag'"),
             Self::CompactionSetting => ("history.compact", "--auto-compaction-retention"),
             Self::Setting(key) => (key, &setting_under_etcd(key)),

@@ -53,6 +53,9 @@ pub mod watch;
 pub use auth::{
     ActiveKeys, AuthHandle, AuthView, ClientKeys, Credential, Denial, Keyring, PeerKeys,
 };
+#[cfg(all(feature = "cli", feature = "etcd"))]
+pub(crate) use backup::key_beside_peer_key;
+pub(crate) use backup::{KeyInDataDir, newest_backup};
 pub use certificates::{CertificatesHandle, TlsListener};
 pub use exit::{Exit, ExitReason};
 pub use handles::{NodeHandles, SupervisorArgs};

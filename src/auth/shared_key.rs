@@ -16,7 +16,7 @@ use crate::types::ClusterId;
 const NO_FILE: ClusterId = ClusterId(0);
 
 /// The format byte of a password hash that is not encrypted.
-const UNSEALED: u8 = 2;
+pub(super) const UNSEALED: u8 = 2;
 
 impl ClusterKey {
     pub(crate) fn generate_shared(rng: &mut impl CryptoRng) -> Self {

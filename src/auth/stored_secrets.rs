@@ -15,6 +15,12 @@ pub(crate) fn password_hash(key: &ClusterKey, stored: &Password) -> Option<Secre
     open(key, &format!("{PASSWORD_ID} {}", stored.user), stored.version, &stored.sealed_hash)
 }
 
+/// Returns whether only the right key opens a password.
+#[cfg(feature = "cli")]
+pub(crate) fn is_encrypted(stored: &Password) -> bool {
+    stored.sealed_hash.first() != Some(&super::shared_key::UNSEALED)
+}
+
 fn open(key: &ClusterKey, key_id: &str, version: u64, sealed: &[u8]) -> Option<SecretKey> {
     key.open(sealed, &SealedFor { cluster_id: key.cluster_id, key_id, version }).ok()
 }

@@ -80,6 +80,10 @@ pub struct EtcdMode {
     pub trusts_certificates: bool,
     /// Whether anyone who can reach a port is trusted, as in etcd.
     pub trusts_network: bool,
+    /// Whether `auth.cluster_key` is a copy of a key that members generated, not the operator's own.
+    pub has_generated_key: bool,
+    /// Whether `ETCD_ARCHIVE` names a place for backups, but not by a URL that is supported.
+    pub ignores_archive: bool,
     /// The rules for clients' TLS.
     pub client_policy: TlsPolicy,
     /// The rules for peers' TLS.
@@ -157,9 +161,10 @@ impl NodeConfig {
 
     /// Returns whether members may pass the cluster key to each other.
     pub(crate) fn shares_key(&self) -> bool {
-        let Some(mode) = self.etcd_mode.as_ref().filter(|_| self.auth.cluster_key.is_none()) else {
+        let Some(mode) = &self.etcd_mode else { return false };
+        if self.auth.cluster_key.is_some() && !mode.has_generated_key {
             return false;
-        };
+        }
         let has_ca = self.tls.peer.as_ref().is_some_and(|peer| peer.ca.is_some());
         mode.trusts_network || has_ca && mode.peers.iter().any(|url| url.has_tls)
     }

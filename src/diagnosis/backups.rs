@@ -18,6 +18,7 @@ pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
     if findings.is_empty() {
         findings.extend(no_backups(survey));
     }
+    findings.extend(key_copy(survey));
     for (status, details) in survey.detailed() {
         let name = &status.name;
         if let Some(files) = &details.foreign_backups {
@@ -31,6 +32,24 @@ pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Reports the members whose sealed backups would be lost together with their data directories.
+fn key_copy(survey: &Survey) -> Option<Finding> {
+    let lacks_copy = |node_id| survey.conditions_of(node_id).is_some_and(|it| it.lacks_key_copy);
+    let members = survey.statuses().filter(|status| lacks_copy(status.node_id));
+    let names = Vec::from_iter(members.map(|status| status.name.as_str()));
+    let found = format!(
+        "the archive or sealed backups need the cluster key, which has no current copy outside the \
+         data directory on {}",
+        names.join(", ")
+    );
+    let advice = format!(
+        "copy cluster-key.toml out of the data directory, and {}. Keep another copy off these \
+         machines",
+        Advice::NameKeyCopy.wording(survey.dialect())
+    );
+    (!names.is_empty()).then(|| Finding::failed("cluster key", found, advice))
 }
 
 fn no_backups(survey: &Survey) -> Option<Finding> {

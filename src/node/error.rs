@@ -119,6 +119,44 @@ pub enum StartError {
         /// The directory.
         data_dir: PathBuf,
     },
+    /// Backups would be sealed with a key that the node is about to generate in its data directory.
+    #[error(
+        "the archive and sealed backups need a cluster key that outlasts {}; create one with \
+         'chainfire keygen --out DIR', keep a copy off this machine, and start every member with \
+         {}. Or enable them later, once you have copied the key that the cluster generates",
+        data_dir.display(), Advice::BootstrapWithKey
+    )]
+    NoKeyForBackups {
+        /// The directory.
+        data_dir: PathBuf,
+    },
+    /// Backups are sealed with a key that is only in the data directory.
+    #[error(
+        "the archive and sealed backups cannot be opened if {} is lost, because their cluster key \
+         is in it; copy that file to another place, and {}",
+        data_dir.display(), Advice::NameKeyCopy
+    )]
+    NoKeyCopy {
+        /// The directory.
+        data_dir: PathBuf,
+    },
+    /// The settings ask for backups, but none would be taken.
+    #[error("no backups are taken: {reason}")]
+    BackupsNotTaken {
+        /// What to correct.
+        reason: &'static str,
+    },
+    /// The node would bootstrap an empty cluster, although it has taken backups before.
+    #[error(
+        "the data directory is empty, but this node has taken backups, such as {}; if another member \
+         has the data, start that one and join it. Otherwise restore a backup, or move the backups \
+         away to start an empty cluster",
+        backup.display()
+    )]
+    EmptyBesideBackup {
+        /// The one with the latest date.
+        backup: PathBuf,
+    },
     /// The node could not join the cluster.
     #[error(transparent)]
     Join(#[from] JoinError),
@@ -167,7 +205,12 @@ impl StartError {
     /// repaired, and 1 otherwise.
     pub fn code(&self) -> u8 {
         match self {
-            Self::Config(_) | Self::NotAnInitialMember { .. } | Self::NothingToFound { .. } => 2,
+            Self::Config(_)
+            | Self::NotAnInitialMember { .. }
+            | Self::NothingToFound { .. }
+            | Self::NoKeyForBackups { .. }
+            | Self::NoKeyCopy { .. }
+            | Self::BackupsNotTaken { .. } => 2,
             Self::OriginalRuns { .. } | Self::Storage(StorageError::OutdatedFile { .. }) => 14,
             Self::Consensus(ConsensusError::Removed) => 13,
             Self::Heal(_) => 18,

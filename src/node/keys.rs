@@ -3,6 +3,9 @@
 //! A node that bootstraps a cluster alone, without a configured key file, creates two files in its
 //! data directory: the cluster key and the credentials of the first user. Both are written before
 //! the rest of the directory, so the next start reuses them after a crash in between.
+//!
+//! The only member of a restored cluster does the same at its first start, because the key of the
+//! backup may be lost. Its key gets the cluster's ID, which lets it replace the lost one.
 
 use std::path::Path;
 
@@ -12,7 +15,10 @@ use crate::auth::credentials::{DEFAULT_CLUSTER_NAME, ROOT_CREDENTIALS_FILE};
 use crate::auth::{ClusterKey, Credentials, IfExposed};
 use crate::config::NodeConfig;
 use crate::entropy;
+use crate::storage::Identity;
 use crate::storage::directory::{check_no_foreign_files, create_directories, is_initialized};
+use crate::storage::names::{CLAIM, IDENTITY};
+use crate::storage::repair::PeerBook;
 
 /// Returns the cluster key, or `None` if the node runs without authentication.
 pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError> {
@@ -24,7 +30,12 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     }
     let exposed = if_exposed(config);
     if let Some(path) = &config.auth.cluster_key {
-        return Ok(Some(ClusterKey::load_as(path, exposed)?));
+        let key = ClusterKey::load_as(path, exposed)?;
+        // A copy of a generated key acts as the original does.
+        if key.is_shared() && config.etcd_mode.is_some() {
+            create_root_credentials(&key, &config.data_dir)?;
+        }
+        return Ok(Some(key));
     }
     let path = config.data_dir.join(CLUSTER_KEY_FILE);
     match ClusterKey::load_as(&path, exposed) {
@@ -37,15 +48,9 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
             return Ok(Some(key));
         }
     }
-    if is_initialized(&config.data_dir) || config.etcd_mode.is_some() {
+    let Some(key) = generate(config)? else {
         return Err(StartError::NoClusterKey { key: path, data_dir: config.data_dir.clone() });
-    }
-    create_directories(&config.data_dir)?;
-    check_no_foreign_files(&config.data_dir)?;
-    if config.data_dir.starts_with("~") {
-        tracing::warn!("data_dir is in a directory named ~; for your home, give the full path");
-    }
-    let key = ClusterKey::generate(DEFAULT_CLUSTER_NAME, &mut entropy::source());
+    };
     key.create(&path)?;
     create_root_credentials(&key, &config.data_dir)?;
     let credentials = config.data_dir.join(ROOT_CREDENTIALS_FILE);
@@ -56,6 +61,33 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
          (--credentials)"
     );
     Ok(Some(key))
+}
+
+/// Generates a key if this is the first start of a cluster of one node.
+fn generate(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError> {
+    let data_dir = &config.data_dir;
+    if config.etcd_mode.is_some() || has_run(data_dir) {
+        return Ok(None);
+    }
+    let key = ClusterKey::generate(DEFAULT_CLUSTER_NAME, &mut entropy::source());
+    if !is_initialized(data_dir) {
+        create_directories(data_dir)?;
+        check_no_foreign_files(data_dir)?;
+        if data_dir.starts_with("~") {
+            tracing::warn!("data_dir is in a directory named ~; for your home, give the full path");
+        }
+        return Ok(Some(key));
+    }
+    // Only a restore lists the members before the first start.
+    if PeerBook::read(data_dir)?.len() != 1 {
+        return Ok(None);
+    }
+    let Identity { cluster_id, .. } = Identity::read(&data_dir.join(IDENTITY))?;
+    tracing::warn!(
+        "this restored node has no cluster key, so it creates one; the backup's access keys and \
+         passwords work only if you start it with their --cluster-key instead"
+    );
+    Ok(Some(ClusterKey { cluster_id, ..key }))
 }
 
 /// Returns how to treat a key file that other users can read.
@@ -70,14 +102,18 @@ pub(super) fn root_credentials(key: &ClusterKey, data_dir: &Path) -> Credentials
         .unwrap_or_else(|_| key.root_credentials())
 }
 
-/// Creates the credentials of the user root, unless the directory is already initialized. In that
+/// Creates the credentials of the user root, unless a node has run in the directory. In that
 /// case they were created earlier, and are missing only if they were removed on purpose.
 fn create_root_credentials(key: &ClusterKey, data_dir: &Path) -> Result<(), StartError> {
     let path = data_dir.join(ROOT_CREDENTIALS_FILE);
-    if is_initialized(data_dir) || path.exists() {
+    if has_run(data_dir) || path.exists() {
         return Ok(());
     }
     Ok(key.root_credentials().create(&path)?)
+}
+
+fn has_run(data_dir: &Path) -> bool {
+    is_initialized(data_dir) && data_dir.join(CLAIM).exists()
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@
 //! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`lifecycle`).
 
 mod auth_revision;
+mod backups;
 mod bootstrap;
 #[cfg(feature = "cli")]
 mod check;
@@ -63,6 +64,8 @@ pub mod takeover;
 mod tests;
 mod tls;
 
+#[cfg(feature = "cli")]
+pub(crate) use backups::check_backups;
 #[cfg(feature = "cli")]
 pub(crate) use check::{backup_warnings, check_files, check_kinds_of_files};
 pub use error::{HealError, JoinError, StartError};

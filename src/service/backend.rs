@@ -13,7 +13,8 @@ use super::limits::{LONG_READ_BYTES_MAX, LONG_READS_MAX};
 use super::load::Load;
 use crate::actors::watch::WatchHub;
 use crate::actors::{
-    AuthHandle, Health, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
+    AuthHandle, Health, KeyInDataDir, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle,
+    SnapshotHandle,
 };
 use crate::auth::password::BCRYPT_COST;
 use crate::budget::Budget;
@@ -43,6 +44,7 @@ pub struct Backend {
     pub(super) console: Option<String>,
     pub(super) trusts_network: bool,
     pub(super) directories: Option<Directories>,
+    pub(super) key_in_data_dir: Option<KeyInDataDir>,
     /// Under `chainfire etcd`, passwords are hashed with bcrypt at this cost.
     pub(super) bcrypt_cost: Option<u32>,
     /// Owns the tasks that requests spawn.
@@ -88,6 +90,7 @@ impl Backend {
                 let wal = mode.wal_dir.as_ref().and_then(absolute);
                 Some(Directories { data: absolute(&config.data_dir)?, wal })
             }),
+            key_in_data_dir: KeyInDataDir::of(config),
             bcrypt_cost: etcd_mode.map(|mode| mode.bcrypt_cost.unwrap_or(BCRYPT_COST)),
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),

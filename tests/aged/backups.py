@@ -11,6 +11,7 @@ from tests.harness.waiting import wait_for
 
 BUMP = 1_000_000_000
 KEEP = "--keep-revisions"
+FIRST = "--generation=1"
 
 
 def snapshot(cluster):
@@ -20,7 +21,7 @@ def snapshot(cluster):
     cluster.kill()
     run(cluster.chainfire, "snapshot", "rehearse", "backup.snap")
     cluster.expect_store(cluster.restore("backup.snap", KEEP), aged, "a restore that keeps the revisions")
-    cluster.expect_store(cluster.restore("backup.snap", KEY), aged.bumped(BUMP), "a restore")
+    cluster.expect_store(cluster.restore("backup.snap", FIRST, KEY), aged.bumped(BUMP), "a restore")
     cluster.go_on(cluster.spare, aged.bumped(BUMP))
     return aged.summary()
 
@@ -108,7 +109,7 @@ def archived_past(cluster):
     cluster.kill()
     run(cluster.chainfire, "snapshot", "rehearse", url, KEY)
     cluster.expect_store(cluster.restore(url, KEEP, KEY), latest, "a restore that keeps the revisions")
-    cluster.expect_store(cluster.restore(url, KEY), latest.bumped(BUMP), "a restore")
+    cluster.expect_store(cluster.restore(url, FIRST, KEY), latest.bumped(BUMP), "a restore")
     run(cluster.chainfire, "snapshot", "convert", url, "converted.db", KEY)
     cluster.expect_store(cluster.restore("converted.db", etcdutl=True, program=cluster.etcd), latest.without_history(), "a conversion")
 

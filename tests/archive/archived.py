@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -9,11 +10,13 @@ from pathlib import Path
 from tests.archive.s3 import Proxy
 from tests.harness.checks import expect
 from tests.harness.cluster import Member
+from tests.harness.process import run
 from tests.harness.waiting import wait_for
 from tests.takeover.client import ALL
 from tests.takeover.members import EtcdCluster, client_of
 
 KEY = "--cluster-key=cluster-key.toml"
+UNSEALED = "--allow-unsealed"
 
 
 def revision_of(client):
@@ -29,9 +32,22 @@ class ArchivedCluster(EtcdCluster):
         super().__init__(program)
         self.etcd, self.program, self.proxy = self.program, program, Proxy()
         self.url, self.spare = f"s3://backups/{Path.cwd().name}", Member(self, "restored")
+        # The flags with which this cluster's archive is read.
+        self.key_flags = [KEY]
 
-    def begin(self, names, settings="", directory=None):
-        """Return a client of the first member."""
+    def name_key(self, members):
+        """Give the members a copy of a key such as they generate, so that they still pass it on."""
+        if not Path("cluster-key.toml").exists():
+            run(self.chainfire, "keygen", "--out=generated")
+            key = Path("generated/cluster-key.toml").rename("cluster-key.toml")
+            key.write_text(re.sub(r'cluster_id = "\w+"', f'cluster_id = "{0:032}"', key.read_text()))
+        for member in members:
+            member.flags["cluster_key"] = "cluster-key.toml"
+
+    def begin(self, names, settings="", directory=None, *, generates_key=False):
+        """Return a client of the first member. Only the previous release generates the key of a new archive."""
+        if "archive_seal = false" in settings:
+            self.key_flags.append(UNSEALED)
         if directory:
             Path(directory).mkdir()
             self.url = Path(directory).absolute().as_uri()
@@ -39,8 +55,11 @@ class ArchivedCluster(EtcdCluster):
         for member in self.add(names):
             member.flags["chainfire_config"] = "node.toml"
             self.proxy.serve_on(member.host)
+        if not generates_key:
+            self.name_key(self.members)
         self.start()
-        shutil.copy(self.members[0].data / "cluster-key.toml", ".")
+        if generates_key:
+            shutil.copy(self.members[0].data / "cluster-key.toml", ".")
         self.wait_archived()
         return client_of(self.members[0])
 
@@ -69,7 +88,7 @@ class ArchivedCluster(EtcdCluster):
 
     @contextlib.contextmanager
     def restored(self, *flags):
-        printed = self.restore(KEY, *flags)
+        printed = self.restore(*self.key_flags, *flags)
         self.spare.start().wait_logged()
         try:
             client = client_of(self.spare)

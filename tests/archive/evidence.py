@@ -49,6 +49,7 @@ def copy_of(cluster, member):
     copy(member.data, twin.data)
     member.server.send_signal(signal.SIGCONT)
     twin.flags |= {"name": member.name, "data_dir": twin.data, "chainfire_config": "node.toml", "force_new_cluster": "true"}
+    cluster.name_key([twin])
     return twin
 
 
@@ -236,7 +237,7 @@ def changed_seal(cluster):
             set_seal(cluster, member, seal)
     cluster.command("snapshot", "archive")
     for revision in revisions:
-        cluster.restore(KEY, f"--to-revision={revision}")
+        cluster.restore(*cluster.key_flags, f"--to-revision={revision}")
     expect(f"reached revision {revisions[-1]} " in cluster.restore(), "an unsealed archive needs a key")
 
 
@@ -260,7 +261,7 @@ def seal_during_snapshot(cluster):
     released.set()
     first.wait_logged("archived a snapshot")
     for revision in revisions:
-        cluster.restore(KEY, f"--to-revision={revision}")
+        cluster.restore(*cluster.key_flags, f"--to-revision={revision}")
 
 
 def unsealed_object(cluster):
@@ -329,7 +330,7 @@ def previous_release(cluster):
     previous.parent.mkdir()
     previous.symlink_to(os.environ["PREVIOUS_BIN"])
     cluster.program = previous
-    cluster.begin("a")
+    cluster.begin("a", generates_key=True)
     (member,), revisions = cluster.members, []
     for turn, program in enumerate((ours, previous, ours, previous)):
         revisions.append(put(member, b"k/%d" % turn))

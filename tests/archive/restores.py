@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.aged.past import prefix
 from tests.archive import s3
-from tests.archive.archived import KEY, pairs_of, revision_of
+from tests.archive.archived import KEY, UNSEALED, pairs_of, revision_of
 from tests.archive.gateway import Gateway
 from tests.harness.certificates import certificate
 from tests.harness.checks import expect, expect_equal, refused
@@ -41,14 +41,16 @@ def archiving(cluster, settings=""):
         return json.loads(run(cluster.chainfire, "snapshot", "list", cluster.url, "--output=json"))["ranges"]
 
     Path("node.toml").write_text(f'[backup]\narchive = "{cluster.url}"\n{settings}')
-    with serving(cluster.chainfire, Path.cwd(), "a", "--config=node.toml") as (node,):
-        shutil.copy("a/cluster-key.toml", ".")
+    if not Path("a").exists():
+        with serving(cluster.chainfire, Path.cwd(), "a"):
+            shutil.copy("a/cluster-key.toml", ".")
+    with serving(cluster.chainfire, Path.cwd(), "a", "--config=node.toml", KEY) as (node,):
         cluster.cli = [cluster.chainfire, f"--endpoints={node.client}", "--credentials=a/root-credentials.toml"]
         yield put
 
 
 def status(cluster, *flags, source=None, **variables):
-    command = [cluster.chainfire, "snapshot", "status", source or cluster.url, KEY, "--output=json", *flags]
+    command = [cluster.chainfire, "snapshot", "status", source or cluster.url, *cluster.key_flags, "--output=json", *flags]
     done = subprocess.run(command, env=environment() | variables, capture_output=True, text=True, check=False)
     expect(done.returncode == 0, f"{flags}: {done.stderr}")
     return json.loads(done.stdout)
@@ -56,7 +58,7 @@ def status(cluster, *flags, source=None, **variables):
 
 def start_restore(cluster, directory):
     (log := Path("restore.log").absolute()).unlink(missing_ok=True)
-    return spawn([cluster.chainfire, "snapshot", "restore", cluster.url, KEY, f"--data-dir={directory}"], log)
+    return spawn([cluster.chainfire, "snapshot", "restore", cluster.url, *cluster.key_flags, f"--data-dir={directory}"], log)
 
 
 def restore_in_outage(cluster):
@@ -123,6 +125,7 @@ def doubtful_answers(cluster):
             put()
             early = put()["from"]["revision"]
         # The changed setting causes a second snapshot.
+        cluster.key_flags.append(UNSEALED)
         with archiving(cluster, "archive_seal = false") as put:
             wait_for("a snapshot", lambda: sum(it.startswith("PUT") and "/snapshot/" in it for it in gateway.requests) > 1)
             revision = put()["to"]["revision"]
@@ -163,9 +166,9 @@ def restore_beside_old_data(cluster, names, value_bytes):
             mounts.callback(run, "umount", "--lazy", disk)
             member.data = disk / "node"
             member.flags |= {"data_dir": member.data, "chainfire_config": "node.toml"}
+        cluster.name_key(cluster.members)
         cluster.start()
         first, *others = cluster.members
-        shutil.copy(first.data / "cluster-key.toml", ".")
         client = client_of(first)
         refused(lambda: [client.fill(min(100, 300_000 // value_bytes), value_bytes) for _ in range(1000)], saying="space exceeded")
         point = client.call("DeleteRange", key=b"fill/0", range_end=b"fill/1")["header"]["revision"]
@@ -258,9 +261,9 @@ def typed_arguments(cluster):
     refused(cluster.command, "snapshot", "status", f"{own}/log", saying="file:///DIRECTORY")
     for zone, form in ("CET-1", "+%a %b %e %T %Z %Y"), ("CST6", "+%a %d %b %Y %r %Z"), ("<+0545>-5:45", "-R"), ("UTC", "+%Y%m%dT%H%M%SZ"), ("CET-1", "+%F %T UTC+1"):
         before, after = (run("date", form, "-d", it, variables={"TZ": zone, "LC_ALL": "C"}).strip() for it in ("-10 minutes", "2 seconds"))
-        expect_equal(status(cluster, f"--to-time={after}", TZ=zone)["revision"], revision, after)
-        refused(functools.partial(status, cluster, f"--to-time={before}", TZ=zone), saying="nearest restorable point")
-    expect("the archive ends before that time" in cluster.restore(KEY, f"--to-time={after}"), "no warning")
+        refused(functools.partial(status, cluster, f"--to-time={after}", TZ=zone), saying="past the end of the archive")
+        refused(functools.partial(status, cluster, f"--to-time={before}", TZ=zone), saying="that early; the nearest restorable point")
+    refused(cluster.restore, KEY, f"--to-time={after}", saying=f"the nearest restorable point is revision {revision} ")
 
 
 def rotated_keys(cluster):
@@ -268,9 +271,8 @@ def rotated_keys(cluster):
     (member,) = cluster.members
     credentials = member.data / "root-credentials.toml"
     for _ in range(3):
-        run(cluster.chainfire, "keygen", "rotate", "--force", member.data / "cluster-key.toml")
+        run(cluster.chainfire, "keygen", "rotate", "--force", "cluster-key.toml")
         member.restart()
-    shutil.copy(member.data / "cluster-key.toml", ".")
     old, _ = access_key(credentials)
     cluster.command("key", "rotate", "root", "--out=new.toml")
     shutil.copy("new.toml", credentials)
@@ -292,13 +294,14 @@ def repeated_restores(cluster):
     used = client.call("Put", key=b"k")["header"]["revision"]
     url = cluster.wait_archived()["url"]
     cluster.command("snapshot", "save", "saved")
-    for source in [url], [url], [url, f"--to-revision={early}"], ["saved", "--generation=4"]:
+    for source in [url], [url], [url, f"--to-revision={early}"], ["saved", "--generation=4"], [url, "--bump-revision=9000000123"]:
         cluster.kill()
         for group in cluster.members[:2], cluster.members[2:]:
             for member in group:
                 shutil.rmtree(member.data)
                 flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={cluster.initial()}"]
-                cluster.command("snapshot", "restore", *source, KEY, "--new-cluster", *flags)
+                printed = cluster.command("snapshot", "restore", *source, KEY, "--new-cluster", *flags)
+                expect("may repeat" not in printed, printed)
                 member.start()
             for member in group:
                 member.wait_logged()
@@ -361,6 +364,7 @@ def interrupted(cluster):
     revision, removed = revision_of(client), set()
     cluster.wait_archived()
     cluster.kill()
+    cluster.key_flags += ["--new-cluster", "--generation=1"]
     for phase, (directory, number) in itertools.product(("chainfire-restore-*/*/data/state", "{}/state"), ((".", signal.SIGINT), ("new/data", signal.SIGTERM))):
         shutil.rmtree("disk", ignore_errors=True)
         Path("disk/lost+found").mkdir(parents=True)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from tests.aged.past import Past, prefix
 from tests.archive import s3
-from tests.archive.archived import KEY, pairs_of, revision_of
+from tests.archive.archived import UNSEALED, pairs_of, revision_of
 from tests.archive.evidence import (
     add_clocks,
     directory_of,
@@ -65,6 +65,7 @@ class Search:
         self.cluster, self.chance, self.moments = cluster, random.Random(seed), []
         self.has_jump, self.refusals, self.keep_s = False, 0, 86_400
         client = cluster.begin("abc")
+        cluster.key_flags.append(UNSEALED)
         Past(client, seed, AGED_KEYS, AGED_VALUE_BYTES).write()
         # Otherwise each restore replays the whole past.
         if self.chance.randrange(4):
@@ -133,7 +134,7 @@ class Search:
     def _roll_back(self, moment):
         archive = [f"--archive={moment.url}"] if moment.url else []
         with self._exact_or_excused(moment):
-            self.cluster.command("rollback", "m/", "--prefix", moment.flag, *archive, "--yes", KEY)
+            self.cluster.command("rollback", "m/", "--prefix", moment.flag, *archive, "--yes", *self.cluster.key_flags)
             _, pairs = read_marked(client_of(self.cluster.leader()))
             expect_equal(values_of(pairs), values_of(moment.pairs), "the values after a rollback")
 
@@ -230,7 +231,7 @@ class Search:
         for member in self.cluster.members:
             shutil.rmtree(member.data)
             flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={self.cluster.initial()}"]
-            self.cluster.command("snapshot", "restore", url, KEY, "--new-cluster", *flags)
+            self.cluster.command("snapshot", "restore", url, *self.cluster.key_flags, "--new-cluster", *flags)
         self.cluster.start()
         wait_ok(self.cluster, leader := self.cluster.leader())
         expect(values_of(pairs_of(client_of(leader))) | {b"last": None} == expected | {b"last": None}, "the restored cluster has other values")

@@ -1,5 +1,6 @@
 //! Backups: saving online, inspecting, restoring as a new cluster, and rejecting corrupt files.
 
+mod disasters;
 mod downloads;
 mod formats;
 mod retention;
@@ -17,7 +18,7 @@ use crate::cluster::harness::{
 };
 use crate::cluster::join::put_all;
 
-/// The amount by which a restore increases the revision.
+/// The amount by which `--generation 1` increases the revision.
 const REVISION_BUMP: u64 = 1_000_000_000;
 
 /// Runs a command that must succeed, and returns its standard output.
@@ -85,19 +86,18 @@ async fn a_backup_saved_under_load_restores_as_a_new_cluster_with_a_bumped_revis
     let mut restored = Cluster::new(3);
     let pairs: Vec<String> =
         restored.nodes.iter().map(|node| format!("{}={}", node.name, node.peer)).collect();
+    let list = pairs.join(",");
+    let mut bump = None;
     for node in &restored.nodes {
-        let made = run_ok(&[
-            "snapshot",
-            "restore",
-            text(&backup),
-            "--data-dir",
-            text(&node.data_dir),
-            "--name",
-            &node.name,
-            "--new-cluster",
-            "--initial-cluster",
-            &pairs.join(","),
-        ]);
+        let restore = ["snapshot", "restore", text(&backup), "--data-dir", text(&node.data_dir)];
+        let members = ["--name", &node.name, "--new-cluster", "--initial-cluster", &list];
+        let restore = [&restore[..], &members].concat();
+        // The first refusal names a bump for all of them.
+        let line = refused(&restore);
+        let (_, named) = line.split_once("add --bump-revision ").expect("advice");
+        let named = named.split(' ').next().and_then(|number| number.parse::<u64>().ok());
+        let bump = bump.get_or_insert(named.expect("a number")).to_string();
+        let made = run_ok(&[&restore[..], &["--bump-revision", &bump]].concat());
         assert!(!made.contains(&old_cluster), "the restored cluster must have a new ID: {made}");
         assert!(node.data_dir.join("member/snap/db").is_file(), "etcd refuses the directory");
     }
@@ -126,8 +126,9 @@ async fn a_backup_saved_under_load_restores_as_a_new_cluster_with_a_bumped_revis
     // The old cluster keeps running. The new cluster never reuses one of its revisions.
     let old = cluster.client().put("after", "of the old one").await.expect("put");
     let new = client.put("after", "of the new one").await.expect("put");
-    assert_eq!(new.revision, revision + REVISION_BUMP + 1, "the revision was bumped");
-    assert!(old.revision > revision && old.revision < revision + REVISION_BUMP);
+    let bump = bump.expect("a member was restored");
+    assert_eq!(new.revision, revision + bump + 1, "the revision was bumped");
+    assert!(old.revision > revision && bump > REVISION_BUMP);
     let old_read = client.get("before/1").revision(revision).await;
     let error = old_read.expect_err("history is compacted").to_string();
     assert!(
@@ -266,7 +267,8 @@ async fn a_cluster_that_lost_its_quorum_is_restored_from_the_survivors_data_dire
         let dir = text(&node.data_dir);
         let name = node.name.as_str();
         let restore = ["snapshot", "restore", text(&file), "--data-dir", dir, "--name", name];
-        let new_cluster = ["--new-cluster", "--initial-cluster", &initial_members];
+        let new_cluster =
+            ["--new-cluster", "--generation=1", "--initial-cluster", &initial_members];
         run_ok(&[&restore[..], &new_cluster[..]].concat());
     }
     for node in &mut restored.nodes {
@@ -509,21 +511,23 @@ async fn a_backup_with_an_unfinished_compaction_passes_its_rehearsal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rehearsal_names_an_older_backup_with_a_higher_revision() {
+async fn a_rehearsal_fails_beside_an_older_backup_with_a_higher_revision() {
     let lost = Cluster::single_node();
     let empty = Cluster::single_node();
     put_all(&lost.client(), 3, 10).await;
     let directory = tempfile::tempdir().expect("a directory");
-    let warnings_after = |cluster: &Cluster, name: &str| {
+    let save = |cluster: &Cluster, name: &str| {
         let file = directory.path().join(name);
         run_ok(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
-        let output = chainfire(&["snapshot", "rehearse", text(directory.path())]);
-        assert!(output.status.success());
-        String::from_utf8(output.stderr).expect("valid UTF-8")
+        file
     };
-    assert!(!warnings_after(&lost, "a-20200101T000000Z.snap").contains("higher revision"));
-    let warnings = warnings_after(&empty, "a-20200102T000000Z.snap");
-    assert!(warnings.contains("a-20200101T000000Z.snap has a higher revision"), "{warnings}");
+    let rehearse = ["snapshot", "rehearse", text(directory.path())];
+    save(&lost, "a-20200101T000000Z.snap");
+    run_ok(&rehearse);
+    let newest = save(&empty, "a-20200102T000000Z.snap");
+    let line = refused(&rehearse);
+    assert!(line.contains("a-20200101T000000Z.snap has a higher revision"), "{line}");
+    run_ok(&["snapshot", "rehearse", text(&newest)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,6 +37,8 @@ def restore_flags(cluster):
     ):
         result = restore(a, *new, flag)
         expect(result.returncode == 2 and saying in result.stderr and not a.data.exists(), result)
+    expect("add --bump-revision" in restore(a, *new).stderr and not a.data.exists(), "the members may disagree on the bump")
+    new.append("--bump-revision=1000")
     tokens = ([], ["--initial-cluster-token=etcd-cluster"], ["--initial-cluster-token=second"])
     none, default, second = (json.loads(restore(a, *new, *it, "-o", "json").stdout)["cluster_id"] for it in tokens)
     expect(none == default != second, "the token does not decide the cluster ID")

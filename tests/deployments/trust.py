@@ -51,12 +51,12 @@ def peer_ca(cluster):
     for member in cluster.members:
         member.client_flags.append("--user=root:secret")
     # Each restore leaves root with an access key that no longer works, and root may have only two.
-    for _ in range(2):
+    for generation in (1, 2):
         a.ctl("snapshot", "save", "backup")
         cluster.kill()
         for member in cluster.members:
             shutil.rmtree(member.data)
-            restore = ["snapshot", "restore", "backup", "--new-cluster", "--name", member.name]
+            restore = ["snapshot", "restore", "backup", "--new-cluster", f"--generation={generation}", "--name", member.name]
             restore += ["--data-dir", member.data, f"--initial-cluster={cluster.initial()},a=https://{a.address}:2390"]
             own = "--initial-advertise-peer-urls"
             refused(run, cluster.chainfire, *restore, own, "https://no-port", saying=f"{own}: ")

@@ -152,6 +152,8 @@ def back_without_quorum(cluster):
     a.data.mkdir(mode=0o700)
     way_back = WayBack(cluster, b)
     cluster.check(*map(way_back.restore, cluster.members))
+    revision = b.query("get", "k")["header"]["revision"]
+    expect(10**15 < revision < 2**53, f"the lost member may have used revision {revision}")
 
 
 def hold_snapshot(member):

@@ -17,7 +17,7 @@ use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
 use crate::actors::raft::RaftHandle;
 use crate::rpc::peer::ForwardedWrite;
-use crate::types::{AccessTables, NodeError, OperationResponse};
+use crate::types::{AccessTables, ClusterId, NodeError, OperationResponse};
 
 /// The messages of the auth actor.
 pub enum AuthMessage {
@@ -117,7 +117,7 @@ fn reload(args: &AuthArgs) {
     args.publish.send_replace(Arc::new(AuthView::new(tables)));
     if let Some(keyring) = &args.keyring {
         keyring.cache().forget(&keyring.active_keys());
-        if has_foreign_cluster_key(keyring, &args.access.borrow()) {
+        if has_foreign_cluster_key(keyring, &args.access.borrow(), args.raft.node().cluster_id) {
             args.exit.report(ExitReason::OtherClusterKey);
         }
     }
@@ -139,6 +139,6 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), OpenListener> {
 
 /// Returns whether the cluster key decrypts none of the secrets in the state, so that the node
 /// could authenticate nobody.
-fn has_foreign_cluster_key(keyring: &Keyring, tables: &AccessTables) -> bool {
-    keyring.decrypts_no_key(tables) && !keyring.may_replace_key(tables)
+fn has_foreign_cluster_key(keyring: &Keyring, tables: &AccessTables, cluster: ClusterId) -> bool {
+    keyring.decrypts_no_key(tables) && !keyring.may_replace_key(tables, cluster)
 }

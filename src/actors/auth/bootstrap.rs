@@ -1,5 +1,5 @@
 //! Creates the first user of a new cluster. Also creates an access key for root after a restore
-//! with a new shared key.
+//! with a new cluster key.
 //!
 //! The leader repeats the proposal until the user exists. The command does nothing if any user
 //! exists, so a leader change or a duplicate proposal cannot create a second one.
@@ -13,7 +13,7 @@ use super::keyring::Keyring;
 use super::view::AccessWatch;
 use crate::actors::raft::RaftHandle;
 use crate::types::access::{KEYS_PER_USER_MAX, ROOT};
-use crate::types::{AccessOperation, AccessTables, NodeError, Operation};
+use crate::types::{AccessOperation, AccessTables, ClusterId, NodeError, Operation};
 use crate::{clock, entropy};
 
 /// The timeout of one proposal.
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs until there is nothing left to propose.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessWatch) {
-    let next = || next_step(&keyring, &access.borrow());
+    let next = || next_step(&keyring, &access.borrow(), raft.node().cluster_id);
     while let Some((step, done)) = next() {
         if raft.is_leader() {
             let deadline = Instant::now() + PROPOSAL_TIMEOUT;
@@ -41,13 +41,17 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessW
 }
 
 /// Returns the next change, and its log message.
-fn next_step(keyring: &Keyring, tables: &AccessTables) -> Option<(AccessOperation, &'static str)> {
+fn next_step(
+    keyring: &Keyring,
+    tables: &AccessTables,
+    cluster: ClusterId,
+) -> Option<(AccessOperation, &'static str)> {
     let key = || keyring.root_key(&mut entropy::source()).into();
     if !tables.is_bootstrapped() {
         return Some((AccessOperation::Bootstrap(key()), "created the root user"));
     }
     if !(keyring.decrypts_no_key(tables)
-        && keyring.may_replace_key(tables)
+        && keyring.may_replace_key(tables, cluster)
         && tables.users.contains_key(ROOT))
     {
         return None;

@@ -32,7 +32,7 @@ use crate::clock;
 use crate::rpc::transport::{SessionKeys, SessionUser};
 use crate::sync::Mutex;
 use crate::types::access::{AccessOperation, KeyLimits, Password, Resealed};
-use crate::types::{AccessKey, AccessTables, Principal};
+use crate::types::{AccessKey, AccessTables, ClusterId, Principal};
 
 /// The maximum number of secrets of each kind that one command re-encrypts.
 const RESEAL_BATCH_MAX: usize = 256;
@@ -265,11 +265,13 @@ impl Keyring {
         !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
     }
 
-    /// Returns whether this cluster key may replace the one that a backup was taken with. It must
-    /// be a shared key, and no password may depend on the other key.
-    pub(super) fn may_replace_key(&self, tables: &AccessTables) -> bool {
+    /// Returns whether this cluster key may replace the one that a backup was taken with. Either it
+    /// was generated for the restored `cluster`, or it is a shared key and no password depends on
+    /// the other key.
+    pub(super) fn may_replace_key(&self, tables: &AccessTables, cluster: ClusterId) -> bool {
         let opens = |password: &Arc<Password>| self.open_password(password).is_some();
-        self.cluster.is_shared() && tables.passwords.values().all(opens)
+        self.cluster.cluster_id == cluster
+            || self.cluster.is_shared() && tables.passwords.values().all(opens)
     }
 
     /// Returns whether there is a previous master key, under which secrets may still be encrypted.

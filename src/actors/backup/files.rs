@@ -20,7 +20,7 @@ use super::target::check_directory;
 use crate::auth::sealed_file::is_sealed;
 use crate::auth::{AmzDate, ClusterKey};
 use crate::clock::wall;
-use crate::config::BackupConfig;
+use crate::config::{BackupConfig, NodeConfig};
 use crate::entropy;
 use crate::storage::contents::read_node_registry;
 use crate::storage::snapshot::{SnapshotHeader, SnapshotReader};
@@ -59,6 +59,15 @@ pub(super) struct Listing {
     pub(super) backups: Vec<Backup>,
     /// Whether files were omitted because their lineage is not known yet.
     pub(super) is_partial: bool,
+}
+
+/// Returns the node's backup with the latest date, of whichever store. Blocks.
+pub(crate) fn newest_backup(config: &NodeConfig) -> Option<PathBuf> {
+    let directory = config.backup.directory.clone()?;
+    let files = Files::new(&config.backup, directory, &config.name, None, config.data_dir.clone());
+    let names = files.list(FINISHED).ok()?;
+    let mut paths = names.iter().map(|(name, _)| files.directory.join(name));
+    paths.rfind(|path| fs::metadata(path).is_ok_and(|file| file.len() >= BACKUP_BYTES_MIN))
 }
 
 impl Files {

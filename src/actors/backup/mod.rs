@@ -18,6 +18,7 @@
 mod catalog;
 mod error;
 mod files;
+mod key_copy;
 mod lineage;
 mod record;
 mod target;
@@ -32,7 +33,11 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::error::BackupError;
+pub(crate) use self::files::newest_backup;
 use self::files::{Files, Listing};
+pub(crate) use self::key_copy::KeyInDataDir;
+#[cfg(all(feature = "cli", feature = "etcd"))]
+pub(crate) use self::key_copy::key_beside_peer_key;
 use self::lineage::Store;
 pub(super) use self::record::BackupRecord;
 use self::target::check_command;
@@ -101,9 +106,6 @@ impl ChildActor for BackupActor {
         myself: Myself<BackupMessage>,
     ) -> Result<Self, ActorProcessingErr> {
         let Some(directory) = config.directory.clone().filter(|_| config.every_seconds > 0) else {
-            if config.directory.is_none() && (config.command.is_some() || config.seal) {
-                tracing::warn!("no backups are taken, because backup.directory is not set");
-            }
             return Ok(Self(None));
         };
         let name = &handles.raft.node().name;

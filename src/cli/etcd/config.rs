@@ -86,6 +86,7 @@ impl Plan {
             peers: listeners(given, "listen-peer-urls", Some(PEER_PORT))?,
             metrics: listeners(given, "listen-metrics-urls", None)?,
             client_urls: urls(given, "advertise-client-urls")?,
+            ignores_archive: given.ignores_archive,
             trusts_network: given.is_set("trust-network")?,
             origins: unless_all("cors"),
             hosts: unless_all("host-whitelist"),

@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::FlagError;
 use super::flags::DISCOVERY;
 use super::sources::FlagValues;
 use super::urls::{PEER_PORT, address, urls};
+use crate::actors::key_beside_peer_key;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::auth::{ClusterKey, IfExposed};
 use crate::cli::parse::peer_url::DEFAULT_TOKEN;
 use crate::cli::print::shell::quoted;
 use crate::config::{InitialCluster, NodeConfig};
@@ -76,6 +78,8 @@ pub(super) fn configure(given: &FlagValues, config: &mut NodeConfig) -> Result<(
     };
     config.auth.cluster_key = key_file(given, config);
     let has_key_file = config.auth.cluster_key.is_some();
+    config.etcd_mode.get_or_insert_default().has_generated_key =
+        config.auth.cluster_key.as_deref().is_some_and(is_generated_key);
     if !(is_alone
         || has_key_file
         || config.shares_key()
@@ -112,9 +116,14 @@ fn listed(given: &FlagValues) -> Result<Vec<Listed<'_>>, FlagError> {
 /// Returns the cluster key file outside the data directory, if the operator provided one.
 fn key_file(given: &FlagValues, config: &NodeConfig) -> Option<PathBuf> {
     let named = given.text("cluster-key").map(PathBuf::from).or(config.auth.cluster_key.clone());
-    let beside = config.tls.peer.as_ref().map(|peer| peer.key.with_file_name(CLUSTER_KEY_FILE));
+    let beside = key_beside_peer_key(config);
     named
         .or(beside.filter(|path| path.exists() && !config.data_dir.join(CLUSTER_KEY_FILE).exists()))
+}
+
+/// A pipe is left for the node, because it can be read only once. The node also reports errors.
+fn is_generated_key(file: &Path) -> bool {
+    file.is_file() && ClusterKey::load_as(file, IfExposed::Allow).is_ok_and(|key| key.is_shared())
 }
 
 /// After an import into a directory inside etcd's, etcd's files are outdated.

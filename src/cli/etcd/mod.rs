@@ -99,7 +99,10 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
     }
     let Plan { mut config, notes, self_signed } = config::plan(&given)?;
     if given.is_set("check")? {
-        return Ok(check::run(&config, &notes)
+        let backups = crate::node::check_backups(&config);
+        return Ok(backups
+            .map_err(|error| CommandError::Etcd(error.to_string()))
+            .and_then(|()| check::run(&config, &notes))
             .map_or_else(|error| super::report(&error), |()| ExitCode::SUCCESS));
     }
     config.log = std::env::var(FILTER_VARIABLE).ok().or(config.log);

@@ -44,6 +44,8 @@ pub(super) struct FlagValues {
     pub(super) ignored: BTreeSet<String>,
     /// Warnings about variables, keys and values that have no effect.
     pub(super) unknown: Vec<String>,
+    /// Whether `ETCD_ARCHIVE` has no effect, although it does not look like a download.
+    pub(super) ignores_archive: bool,
 }
 
 /// Why a configuration file cannot be used.
@@ -83,6 +85,7 @@ pub(super) fn read(
             given
                 .unknown
                 .push("ETCD_ARCHIVE is not an s3:// or file:// URL; it has no effect".to_owned());
+            given.ignores_archive = !is_download(&value.to_string_lossy());
         } else if !value.is_empty() && !matches!(&name[..], "check" | "version" | "help" | "h") {
             given.set_if_known(
                 &name,
@@ -128,6 +131,13 @@ fn has_archive_scheme(text: &str) -> bool {
     ["s3:", "file:"]
         .iter()
         .any(|scheme| text.trim_start_matches([' ', '"', '\'']).to_lowercase().starts_with(scheme))
+}
+
+fn is_download(text: &str) -> bool {
+    match text.split_once("://") {
+        Some((scheme, _)) => matches!(scheme, "http" | "https"),
+        None => !std::path::Path::new(text).is_dir(),
+    }
 }
 
 fn is_flag(argument: &str) -> bool {

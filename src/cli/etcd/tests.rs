@@ -179,6 +179,12 @@ fn flags_that_an_earlier_release_ignored_do_not_prevent_startup() {
     for download in ["etcd-v3.5.tar.gz", "https://example.test/etcd.tar.gz"] {
         assert!(archive(download).expect("valid").is_none());
     }
+    for (value, is_mistake) in
+        [("etcd.tar.gz", false), ("https://e.test/a", false), ("gs://b", true), ("/", true)]
+    {
+        let config = planned("", &[("ETCD_ARCHIVE", value)]).expect("valid").config;
+        assert_eq!(crate::node::check_backups(&config).is_err(), is_mistake, "{value}");
+    }
     assert!(archive("file:///backup").expect("valid").is_some());
     assert!(archive("s3:/bucket").is_err() && planned("--archive etcd.tar.gz", &[]).is_err());
 }

@@ -103,7 +103,9 @@ fn rotate(
     terminal
         .line(format!("copy {} to every node and restart them, one at a time", file.display()))?;
     let next = match step {
-        RotationStep::Announced => "then run this command again",
+        RotationStep::Announced => {
+            "then replace your safe copy, because later backups need the new keys, and run this command again"
+        }
         RotationStep::Switched => {
             "when the leader's log says that every secret is sealed under the new master key, run \
              this command again"

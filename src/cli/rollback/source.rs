@@ -35,6 +35,9 @@ pub(super) struct SourceArguments {
     /// The cluster key file, which decrypts a sealed archive
     #[arg(long, value_name = "FILE")]
     cluster_key: Option<PathBuf>,
+    /// With --cluster-key: accept an archive that is not sealed, although nothing shows who wrote it
+    #[arg(long)]
+    allow_unsealed: bool,
 }
 
 /// The pairs of a range at a revision, which can be read several times.
@@ -143,6 +146,7 @@ impl SourceArguments {
             &url,
             target,
             key.as_ref(),
+            self.allow_unsealed,
             &scratch,
             terminal,
         ))

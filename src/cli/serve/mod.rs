@@ -126,6 +126,9 @@ fn check(config: &NodeConfig) -> ExitCode {
     if let Err(error) = node::check_kinds_of_files(config) {
         return usage_error(&error.to_string());
     }
+    if let Err(error) = node::check_backups(config) {
+        return usage_error(&error.to_string());
+    }
     for warning in node::backup_warnings(config) {
         let _ = writeln!(std::io::stderr().lock(), "chainfire: warning: {warning}");
     }

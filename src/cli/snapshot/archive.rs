@@ -118,11 +118,13 @@ pub(in crate::cli) async fn recover(
     url: &ArchiveUrl,
     target: Target,
     key: Option<&ClusterKey>,
+    allow_unsealed: bool,
     scratch: &Path,
     terminal: &Terminal,
 ) -> Result<Rebuilt, CommandError> {
     let (archive, catalog) = find(url, key, target).await?;
-    announce(rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await?, terminal)
+    let rebuilt = rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await?;
+    accept(rebuilt, key.is_some() && !allow_unsealed, terminal)
 }
 
 pub(super) async fn rebuild(
@@ -138,10 +140,22 @@ pub(super) async fn rebuild(
     Ok(Rebuilt { recovered, _scratch: scratch })
 }
 
-fn announce(recovered: Rebuilt, terminal: &Terminal) -> Result<Rebuilt, CommandError> {
+/// Whoever gives a key expects it to prove that the cluster wrote the archive. Anyone who can write
+/// to the bucket could otherwise replace a sealed archive with an unsealed one.
+fn accept(
+    recovered: Rebuilt,
+    needs_seal: bool,
+    terminal: &Terminal,
+) -> Result<Rebuilt, CommandError> {
     if !recovered.is_sealed {
-        terminal
-            .warn("the archive is not sealed, so anyone who can write to it could have changed it");
+        let found =
+            "the archive is not sealed, so anyone who can write to it could have changed it";
+        if needs_seal {
+            return Err(CommandError::Refused(format!(
+                "{found}; if your cluster wrote it with archive_seal = false, add --allow-unsealed"
+            )));
+        }
+        terminal.warn(found);
     }
     writeln!(io::stderr(), "reached {}", recovered.point)?;
     Ok(recovered)
@@ -157,20 +171,7 @@ pub(super) async fn snapshot(
 ) -> Result<SnapshotFile, CommandError> {
     let target = point.to_time.map(Target::Time).or(point.to_revision.map(Target::Revision));
     let target = target.unwrap_or(Target::End);
-    let (archive, catalog) = find(url, key, target).await?;
-    let recovered = match rebuild(&archive, &catalog, target, Scratch::inside(scratch)?).await {
-        // An idle cluster uploads nothing, so its archive ends with its last write.
-        Err(ArchiveError::PastTheEnd { .. }) if point.to_time.is_some() => {
-            let end = rebuild(&archive, &catalog, Target::End, Scratch::inside(scratch)?).await?;
-            terminal.warn(&format!(
-                "the archive ends before that time, with {}; any later write was not archived",
-                end.point
-            ));
-            end
-        }
-        rebuilt => rebuilt?,
-    };
-    let recovered = announce(recovered, terminal)?;
+    let recovered = recover(url, target, key, point.allow_unsealed, scratch, terminal).await?;
     Ok(recovered.state.export(|_| false).await?)
 }
 

@@ -107,15 +107,16 @@ pub(super) fn write(
     // With the token of an earlier cluster, the restored members would get its IDs, and follow any
     // etcd that is left of it.
     let token = format!("restored-{:08x}", crate::entropy::draw::<u32>());
+    let bump_flags = super::way_back::bump_flags(snapshot)?;
     if output.is_stream() {
-        let commands = way_back.map(|it| it.commands("for-etcd.db", &digest, &token));
+        let commands = way_back.map(|it| it.commands("for-etcd.db", &digest, &token, &bump_flags));
         return Ok(io::stderr().write_all(commands.unwrap_or_default().as_bytes())?);
     }
     let path = output.path().display().to_string();
-    let commands = way_back.map(|it| it.commands(&path, &digest, &token));
+    let commands = way_back.map(|it| it.commands(&path, &digest, &token, &bump_flags));
     print_summary(
         global,
-        &ConvertedJson { path, token, commands, report: database.report() },
+        &ConvertedJson { path, token, bump_flags, commands, report: database.report() },
         terminal,
     )
 }
@@ -180,6 +181,8 @@ struct ConvertedJson<'a> {
     path: String,
     /// The new `--initial-cluster-token`.
     token: String,
+    /// Further flags for `etcdutl snapshot restore`, each after a space.
+    bump_flags: String,
     commands: Option<String>,
     #[serde(flatten)]
     report: &'a Report,
@@ -190,7 +193,7 @@ fn print_summary(
     summary: &ConvertedJson<'_>,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let ConvertedJson { path, token, commands, report } = summary;
+    let ConvertedJson { path, token, bump_flags, commands, report } = summary;
     if global.json() {
         terminal.json(summary)?;
         return Ok(terminal.flush()?);
@@ -213,7 +216,7 @@ fn print_summary(
     terminal.line(match commands {
         Some(commands) => format!("\n{}", commands.trim_end()),
         None => format!(
-            "restore it with: etcdutl snapshot restore {} --initial-cluster-token {token}",
+            "restore it with: etcdutl snapshot restore {} --initial-cluster-token {token}{bump_flags}",
             quoted(path)
         ),
     })?;

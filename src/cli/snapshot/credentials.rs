@@ -14,7 +14,7 @@ use crate::types::access::ROOT;
 
 /// Writes a key that `chainfire etcd` generated, and root's credentials, where it keeps them.
 /// Otherwise it would generate another key, and the operator's copy could not decrypt the next
-/// archive. Returns advice for the operator.
+/// backups. Returns advice for the operator.
 ///
 /// Any other key is kept apart from the data, so nothing is written for it.
 pub(super) fn provide(

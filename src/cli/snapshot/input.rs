@@ -44,6 +44,9 @@ pub(in crate::cli) struct RestorePointArguments {
     /// With an archive URL: exactly this revision
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
     pub(super) to_revision: Option<u64>,
+    /// With --cluster-key: accept an archive that is not sealed, although nothing shows who wrote it
+    #[arg(long)]
+    pub(super) allow_unsealed: bool,
 }
 
 /// Returns the URL if an argument is one, or is the path of an archive.
@@ -146,6 +149,12 @@ fn open(
     }
     if is_sealed(&file) {
         file = unseal(file, path, key, scratch)?;
+    } else if path.extension().is_some_and(|it| it == "sealed") {
+        return Err(CommandError::Snapshot(format!(
+            "{} is named as a sealed backup, but is not sealed, so it was damaged or replaced; if \
+             you trust it, rename it",
+            path.display()
+        )));
     }
     SnapshotFile::of(file, path).map_err(|error| match error {
         StorageError::Snapshot { source: SnapshotError::EtcdDatabase, .. } => of_etcd(
@@ -184,8 +193,8 @@ fn unseal(
     }
 }
 
-/// Rejects a key that decrypts none of the secrets in the snapshot. If there are no secrets, any
-/// key is accepted.
+/// Rejects a key that decrypts none of the secrets in the snapshot. If none is encrypted, any key
+/// is accepted.
 pub(super) fn check_key(
     file: &SnapshotFile,
     key: &ClusterKey,
@@ -200,9 +209,10 @@ pub(super) fn check_key(
         .map(|it| format!("access key {} of {}", it.id, it.user))
         .chain(passwords.map(|it| format!("the password of {}", it.user)))
         .collect();
-    if !undecryptable.is_empty()
-        && undecryptable.len() == tables.keys.len() + tables.passwords.len()
-    {
+    let encrypted_passwords =
+        tables.passwords.values().filter(|it| stored_secrets::is_encrypted(it));
+    let encrypted = tables.keys.len() + encrypted_passwords.count();
+    if encrypted > 0 && undecryptable.len() == encrypted {
         return Err(CommandError::Snapshot(
             "--cluster-key decrypts none of its secrets; give the key file that its cluster used \
              when it was saved"

@@ -5,6 +5,7 @@
 
 #[cfg(feature = "archive")]
 pub(super) mod archive;
+mod bump;
 mod cleanup;
 #[cfg(feature = "etcd")]
 mod convert;
@@ -97,6 +98,9 @@ pub(super) enum SnapshotCommand {
         path: PathBuf,
         #[command(flatten)]
         key: KeyArgument,
+        /// With --cluster-key: accept an archive that is not sealed, although nothing shows who wrote it
+        #[arg(long)]
+        allow_unsealed: bool,
     },
     /// Restore a snapshot into a data directory, for a new member (start it with 'serve --join')
     /// or, with --new-cluster or from an archive, for a new cluster
@@ -178,8 +182,9 @@ pub(super) async fn run(
         SnapshotCommand::Unseal { sealed, file, cluster_key } => {
             unseal::run(global, &sealed, &Output::new(&file, false)?, &cluster_key, terminal)
         }
-        SnapshotCommand::Rehearse { path, key } => {
-            rehearse::run(global, &path, &key, terminal).await
+        SnapshotCommand::Rehearse { path, key, allow_unsealed } => {
+            let point = input::RestorePointArguments { allow_unsealed, ..Default::default() };
+            rehearse::run(global, &path, &point, &key, terminal).await
         }
         SnapshotCommand::Restore(arguments) => {
             // Like a node, give only the owner access to the directory.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::cleanup::Scratch;
 use super::file::print_summary;
-use super::input::{self, KeyArgument};
+use super::input::{self, KeyArgument, RestorePointArguments};
 use crate::auth::sealed_file::is_sealed;
 use crate::auth::{AmzDate, ClusterKey};
 use crate::cli::failure::CommandError;
@@ -27,6 +27,7 @@ const NAME: &str = "rehearsal";
 pub(super) async fn run(
     global: &GlobalOptions,
     path: &Path,
+    point: &RestorePointArguments,
     key: &KeyArgument,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
@@ -38,17 +39,18 @@ pub(super) async fn run(
     if path.is_dir() && input::url_of(&path)?.is_none() {
         let Newest { file, postdated, all } = newest(&path)?;
         if let Some(higher) = with_higher_revision(&file, &all, key.load()?.as_ref()) {
-            terminal.warn(&format!(
-                "{} has a higher revision than the newest backup; if the cluster has lost data \
-                 since, restore that file",
-                higher.display()
-            ));
+            return Err(CommandError::Snapshot(format!(
+                "{} has a higher revision than the newest backup, {}; if the cluster has lost data \
+                 since, restore the first file, and otherwise move it away. Give a file to test it",
+                higher.display(),
+                file.display()
+            )));
         }
         if let Some(postdated) = postdated {
             let name = postdated.display();
             terminal
                 .warn(&format!("{name} is dated in the future and may be newer; testing it too"));
-            rehearse(&postdated, key, terminal).await?;
+            rehearse(&postdated, point, key, terminal).await?;
         }
         path = file;
         if !global.json() {
@@ -56,7 +58,7 @@ pub(super) async fn run(
             terminal.flush()?;
         }
     }
-    let file = rehearse(&path, key, terminal).await?;
+    let file = rehearse(&path, point, key, terminal).await?;
     print_summary(global, &file, &path, terminal)?;
     if !global.json() {
         terminal.line("restored    yes, with the same contents")?;
@@ -66,14 +68,14 @@ pub(super) async fn run(
 
 async fn rehearse(
     path: &Path,
+    point: &RestorePointArguments,
     key: &KeyArgument,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
     let scratch = input::url_of(path)?.map(|_| Scratch::inside(&temp_dir())).transpose()?;
     let directory = scratch.as_ref().map_or(path.with_extension(NAME), |it| it.path().join(NAME));
     let beside = directory.parent().filter(|parent| parent.is_dir()).unwrap_or(Path::new("."));
-    let file =
-        input::open_at(path, &Default::default(), key.load()?.as_ref(), beside, terminal).await?;
+    let file = input::open_at(path, point, key.load()?.as_ref(), beside, terminal).await?;
     if directory.exists() {
         let directory = directory.display();
         let reason = format!("{directory} exists; delete it unless another rehearsal is running");

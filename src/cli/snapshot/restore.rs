@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
+use super::bump::{self, Earlier};
 use super::cleanup::RemoveOnSignal;
 use super::credentials;
 use super::input::{self, KeyArgument};
@@ -17,8 +18,9 @@ use crate::cli::global::GlobalOptions;
 use crate::cli::parse::peer_url::{self, DEFAULT_TOKEN};
 use crate::cli::print::shell::quoted;
 use crate::cli::terminal::Terminal;
+use crate::clock;
 use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
-use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
+use crate::node::{Restored, detach_copy, new_cluster_from, new_member_from};
 use crate::storage::SnapshotFile;
 use crate::storage::directory::check_empty;
 use crate::storage::environment::disk_space;
@@ -55,12 +57,12 @@ pub(in crate::cli) struct RestoreArguments {
     /// revisions are marked compacted, so that no revision of the old cluster is reused
     #[arg(long)]
     new_cluster: bool,
-    /// Amount to bump the revision by; must be the same on every initial member [default: a
-    /// billion, or from an archive as much as earlier restores require]
+    /// Amount to bump the revision by. Several members need the same amount, and for a file it must
+    /// be given [default for one member: up to the current time in microseconds]
     #[arg(long, value_name = "N", requires = "new_cluster")]
     bump_revision: Option<u64>,
-    /// Which restore of this cluster this is: 2 for the second, and so on. It selects a bump that
-    /// passes all earlier ones. A restore from an archive does not need it
+    /// Which restore of this cluster this is: 1 bumps the revision by a billion, and each further
+    /// one by twice as much. Use it only if every earlier restore did
     #[arg(long, value_name = "N", requires = "new_cluster")]
     #[arg(conflicts_with_all = ["bump_revision", "keep_revisions"])]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=30))]
@@ -179,25 +181,32 @@ impl RestoreArguments {
         if self.keep_revisions {
             return Ok(0);
         }
-        // Each generation's bump exceeds the sum of all earlier ones.
-        let least = REVISION_STEP << (self.generation.unwrap_or(1) - 1);
-        let needed = match input::url_of(&self.file)? {
+        let revision = file.header().revision;
+        let members = self.members()?;
+        let is_alone = members.as_ref().is_none_or(|list| list.members().len() == 1);
+        let given = self.bump_revision.or(self.generation.map(bump::of_generation));
+        let earlier = match input::url_of(&self.file)? {
             #[cfg(feature = "archive")]
             Some(url) => {
-                let members = self.members()?;
                 let key = self.key.load()?;
                 let name = &self.name;
                 let members = members.as_ref();
                 let scratch = &self.scratch();
-                let member = super::revisions::NewMember { file, name, members, scratch };
-                Box::pin(member.needed_bump(&url, key.as_ref(), terminal)).await?
+                let member = super::revisions::NewMember { file, name, members, given, scratch };
+                Box::pin(member.earlier_restores(&url, key.as_ref(), terminal)).await?
             }
-            _ => 0,
+            _ => Earlier::Unknown,
         };
-        if needed > REVISION_STEP && self.bump_revision.is_some_and(|given| given < needed) {
-            terminal.warn("a cluster in that archive has higher revisions, which may repeat; omit --bump-revision");
+        let restore = bump::Restore { revision, is_alone, earlier, now: clock::wall() };
+        let Some(given) = given else { return Ok(restore.bump()?) };
+        match restore.needed_beyond(given) {
+            Some(needed) if self.generation.is_some() => Ok(needed),
+            Some(_) => {
+                terminal.warn("a cluster in that archive has higher revisions, which may repeat; omit --bump-revision");
+                Ok(given)
+            }
+            None => Ok(given),
         }
-        Ok(self.bump_revision.unwrap_or(least.max(needed)))
     }
 
     /// Returns the command that starts the member under `chainfire etcd`.
@@ -233,7 +242,7 @@ pub(super) async fn restore(
     let key_path = arguments.key.cluster_key.as_deref();
     let key = key.as_ref();
     let file = &input::open_unverified(file, point, key, &arguments.scratch(), terminal).await?;
-    let bump = arguments.revision_bump(file, terminal).await?;
+    let bump = if new_cluster { arguments.revision_bump(file, terminal).await? } else { 0 };
     let (restored, unfinished) = input::verify_during(file, key, terminal, || {
         arguments.check_directory()?;
         let unfinished = RemoveOnSignal::new(data_dir)?;
@@ -244,14 +253,19 @@ pub(super) async fn restore(
         };
         Ok((restored, unfinished))
     })?;
-    if is_archive
-        && let Some(key) = key
+    if new_cluster
+        && let Some(key) = key.filter(|key| is_archive || key.is_shared())
         && let Some(path) = key_path
     {
         terminal.note(&credentials::provide(file, key, path, data_dir)?);
     }
     drop(unfinished);
-    let next = next_command(&restored, data_dir, !new_cluster, key_path);
+    let is_alone = members.as_ref().is_none_or(|list| list.members().len() == 1);
+    let creates_key = new_cluster && is_alone && key.is_none();
+    let mut next = next_command(&restored, data_dir, !new_cluster);
+    if !creates_key {
+        next.push_str(&key_flag(&restored, key_path));
+    }
     let is_etcd = key.is_some_and(ClusterKey::is_shared) || arguments.has_etcd_flags();
     let next_etcd = (new_cluster && is_etcd).then(|| arguments.etcd_command(key));
     if next_etcd.is_some() {
@@ -263,6 +277,9 @@ pub(super) async fn restore(
     } else if is_archive {
         terminal.note("add its usual --config to keep archiving. Under 'chainfire etcd', start it with its usual flags instead");
     }
+    if creates_key && !global.json() {
+        terminal.note("start it with the backup's --cluster-key if you have that file. Otherwise it creates a new key and new credentials for root");
+    }
     if !global.json() {
         let keys = file.header().key_count();
         let revision = file.header().revision;
@@ -273,7 +290,7 @@ pub(super) async fn restore(
             terminal.note(
                 "it must join the snapshot's cluster; to replace that cluster, use --new-cluster",
             );
-        } else if is_archive && bump > 0 {
+        } else if bump > 0 {
             terminal.note(&format!("the revision is bumped by {bump}"));
         }
     }
@@ -288,13 +305,14 @@ pub(super) fn detach(
     let DetachArguments { directory, data_dir, name, cluster_key } = arguments;
     let data_dir = directory.as_ref().or(data_dir.as_ref()).expect("clap requires one of them");
     let restored = detach_copy(data_dir, name)?;
-    let next = next_command(&restored, data_dir, true, cluster_key.as_deref());
+    let next =
+        next_command(&restored, data_dir, true) + &key_flag(&restored, cluster_key.as_deref());
     print_summary(global, &restored, data_dir, &next, None, terminal)
 }
 
 /// Returns the command that starts a node on the directory. Unknown values appear as upper-case
 /// placeholders.
-fn next_command(restored: &Restored, data_dir: &Path, joins: bool, key: Option<&Path>) -> String {
+fn next_command(restored: &Restored, data_dir: &Path, joins: bool) -> String {
     let mut command = format!(
         "chainfire serve --data-dir {} --name {}",
         quoted(&data_dir.display().to_string()),
@@ -305,14 +323,15 @@ fn next_command(restored: &Restored, data_dir: &Path, joins: bool, key: Option<&
         let members = if members.is_empty() { "CLIENTADDR" } else { members.as_str() };
         command.push_str(&format!(" --join {}", quoted(members)));
     }
-    match key {
-        Some(key) => {
-            command.push_str(&format!(" --cluster-key {}", quoted(&key.display().to_string())));
-        }
-        None if restored.has_cluster_key => {}
-        None => command.push_str(" --cluster-key FILE"),
-    }
     command
+}
+
+fn key_flag(restored: &Restored, key: Option<&Path>) -> String {
+    match key {
+        Some(key) => format!(" --cluster-key {}", quoted(&key.display().to_string())),
+        None if restored.has_cluster_key => String::new(),
+        None => " --cluster-key FILE".to_owned(),
+    }
 }
 
 /// The JSON output of `snapshot restore` and `snapshot detach`.

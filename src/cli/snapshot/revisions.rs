@@ -1,12 +1,12 @@
-//! Chooses the revision bump of a restore from an archive, so that no revision is used twice.
+//! Finds the revisions that earlier restores of an archive have used.
 //!
-//! Every restored cluster archives beside its predecessors, so the bucket shows which revisions
-//! were used. Members restore independently and must choose the same bump. It is therefore a round
-//! number, and a member that is restored after the others have started ignores their archive.
+//! Every restored cluster archives beside its predecessors, so the bucket shows them. A member that
+//! is restored after the others have started must ignore their archive, to choose the same bump.
 
 use std::path::Path;
 
 use super::archive::{find, rebuild};
+use super::bump::Earlier;
 use super::cleanup::Scratch;
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
@@ -21,34 +21,37 @@ pub(super) struct NewMember<'a> {
     pub(super) file: &'a SnapshotFile,
     pub(super) name: &'a str,
     pub(super) members: Option<&'a InitialCluster>,
+    /// The bump that the flags ask for.
+    pub(super) given: Option<u64>,
     pub(super) scratch: &'a Path,
 }
 
 impl NewMember<'_> {
-    /// Returns the bump that passes every cluster in and beside the archive at `url`.
-    pub(super) async fn needed_bump(
+    /// Returns what the clusters in and beside the archive at `url` have used.
+    pub(super) async fn earlier_restores(
         &self,
         url: &ArchiveUrl,
         key: Option<&ClusterKey>,
         terminal: &Terminal,
-    ) -> Result<u64, CommandError> {
+    ) -> Result<Earlier, CommandError> {
         let (source, catalog) = find(url, key, Target::End).await?;
-        let revision = self.file.header().revision;
         // Credentials may be limited to the one directory, which must not prevent a restore.
-        let latest = latest_sibling(&source).await.unwrap_or_else(|error| {
-            terminal.warn(&format!(
-                "cannot check for earlier restores; after one, give --generation: {error}"
-            ));
-            None
-        });
-        let mut highest = highest_revision(&catalog);
-        if let Some((archive, catalog)) = latest.filter(|(_, it)| highest_revision(it) > highest) {
-            if let Some(bump) = self.bump_if_awaited(&archive, &catalog, terminal).await {
-                return Ok(bump);
+        let latest = match latest_sibling(&source).await {
+            Ok(latest) => latest,
+            Err(error) => {
+                terminal.warn(&format!("cannot check for earlier restores: {error}"));
+                return Ok(Earlier::Unknown);
             }
-            highest = highest_revision(&catalog);
-        }
-        Ok(bump_above(highest, revision))
+        };
+        let highest = highest_revision(&catalog);
+        let Some((archive, catalog)) = latest.filter(|(_, it)| highest_revision(it) > highest)
+        else {
+            return Ok(Earlier::Reached(highest));
+        };
+        Ok(match self.bump_if_awaited(&archive, &catalog, terminal).await {
+            Some(bump) => Earlier::AwaitsMember { bump },
+            None => Earlier::Reached(highest_revision(&catalog)),
+        })
     }
 
     /// Returns the bump of the archive's cluster, if that was restored like this member and has not
@@ -62,11 +65,11 @@ impl NewMember<'_> {
         let members = self.members.filter(|it| it.members().len() > 1)?;
         let first = *catalog.snapshots.first()?;
         let bump = first.revision.checked_sub(self.file.header().revision)?;
-        let bump = bump - bump % REVISION_STEP;
-        let own = restored_cluster_id(members.cluster_id(), &self.file.digest(), bump);
-        if archive.cluster_id(first).await.ok()? != own {
-            return None;
-        }
+        let cluster_id = archive.cluster_id(first).await.ok()?;
+        let is_its_bump = |bump: &u64| {
+            restored_cluster_id(members.cluster_id(), &self.file.digest(), *bump) == cluster_id
+        };
+        let bump = self.given.into_iter().chain([bump - bump % REVISION_STEP]).find(is_its_bump)?;
         let url = archive.url();
         terminal
             .note(&format!("{url} began at this point too; checking whether it awaits this node"));
@@ -92,10 +95,4 @@ async fn latest_sibling(source: &Archive) -> Result<Option<(Archive, Catalog)>, 
 fn highest_revision(catalog: &Catalog) -> u64 {
     let points = catalog.snapshots.iter().chain(catalog.logs.iter().map(|(log, _)| &log.point));
     points.map(|point| point.revision).max().unwrap_or(0)
-}
-
-/// Leaves at least half a step for the writes that were not archived.
-fn bump_above(highest: u64, revision: u64) -> u64 {
-    let needed = highest.saturating_sub(revision).saturating_add(REVISION_STEP / 2);
-    needed.checked_next_multiple_of(REVISION_STEP).unwrap_or(needed)
 }

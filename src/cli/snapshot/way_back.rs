@@ -10,10 +10,12 @@ use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
 use crate::cli::print::shell::quoted_bytes;
+use crate::clock;
 use crate::storage::SnapshotFile;
 use crate::storage::contents::read_node_registry;
 use crate::storage::directory::REMOVED;
 use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, JOINING, LOCK, RUNNING};
+use crate::types::StoreRegistry;
 use crate::types::conditions::Directories;
 
 /// How many file names one line of the commands lists.
@@ -37,9 +39,7 @@ impl WayBack {
     /// Returns `None` unless every member has etcd's peer URLs.
     pub(super) fn of(snapshot: &SnapshotFile) -> Result<Option<Self>, CommandError> {
         let header = snapshot.header();
-        let registry = read_node_registry(snapshot.bytes(), header.cluster_id);
-        let registry = registry.map_err(|error| CommandError::Snapshot(error.to_string()))?;
-        let records = registry.unwrap_or_default().1.etcd;
+        let records = registry_of(snapshot)?.etcd;
         let hosts = header.membership.nodes.iter().map(|(id, node)| {
             Some(Host {
                 name: node.name.clone(),
@@ -67,8 +67,15 @@ impl WayBack {
         join_all(self.hosts.iter_mut().map(ask)).await;
     }
 
-    /// Returns a shell function, and its call for each host. `token` must need no quotes.
-    pub(super) fn commands(&self, file: &str, sha256: &[u8; 32], token: &str) -> String {
+    /// Returns a shell function, and its call for each host. `token` and the `bump_flags` of
+    /// etcdutl must need no quotes.
+    pub(super) fn commands(
+        &self,
+        file: &str,
+        sha256: &[u8; 32],
+        token: &str,
+        bump_flags: &str,
+    ) -> String {
         let digest = super::file::hex(sha256);
         let file = word(file);
         let voters = self.hosts.iter().filter(|it| it.is_voter);
@@ -106,7 +113,7 @@ impl WayBack {
     for it in "$data" ${{wal:+"$wal"}}; do
         ls "$it" >/dev/null && mkdir -p "$it/$token/old" && rm -rf "$it/$token/new" || exit
     done
-    etcdutl snapshot restore {file} --initial-cluster-token "$token" \
+    etcdutl snapshot restore {file} --initial-cluster-token "$token"{bump_flags} \
         --initial-cluster {list} \
         --name "$1" --initial-advertise-peer-urls "$2" \
         --data-dir "$data/$token/new" ${{wal:+"--wal-dir=$wal/$token/new"}} || exit
@@ -142,6 +149,22 @@ impl Host {
         };
         format!("go_back {name} {} {directories}\n", word(&self.peer_urls.join(",")))
     }
+}
+
+/// Returns the flags with which etcd continues above every revision of Chainfire, each after a space.
+/// A read-only cluster has made none since the snapshot, so its clients need not list again.
+pub(super) fn bump_flags(snapshot: &SnapshotFile) -> Result<String, CommandError> {
+    if registry_of(snapshot)?.etcd.is_read_only {
+        return Ok(String::new());
+    }
+    let bump = super::bump::for_printed_command(snapshot.header().revision, clock::wall());
+    Ok(format!(" --bump-revision {bump} --mark-compacted"))
+}
+
+fn registry_of(snapshot: &SnapshotFile) -> Result<StoreRegistry, CommandError> {
+    let registry = read_node_registry(snapshot.bytes(), snapshot.header().cluster_id);
+    let registry = registry.map_err(|error| CommandError::Snapshot(error.to_string()))?;
+    Ok(registry.unwrap_or_default().1)
 }
 
 /// Quotes a text so that it stays on its line.

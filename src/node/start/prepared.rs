@@ -10,10 +10,11 @@ use crate::node::listeners::{BoundAddresses, Listeners};
 use crate::node::origin::Origin;
 use crate::node::storage;
 use crate::node::tls::Certificates;
-use crate::node::{etcd_mode, joining, keys, shared_key};
+use crate::node::{backups, etcd_mode, joining, keys, shared_key};
 use crate::rpc::transport::ConnectOptions;
 use crate::runtime::TaskTree;
 use crate::storage::Identity;
+use crate::storage::directory::is_initialized;
 use crate::telemetry::NodeMetrics;
 
 /// A validated configuration, and what was derived from it.
@@ -61,8 +62,14 @@ impl Prepared {
         #[cfg(not(feature = "etcd"))]
         let bound = None;
         etcd_mode::prepare_directory(&config).await?;
+        if !is_initialized(&config.data_dir) && config.contacts().is_empty() {
+            backups::check_backups(&config)?;
+        }
         Box::pin(shared_key::obtain(&config, certificates.to_peers.as_ref())).await?;
         let cluster_key = keys::load(&config)?;
+        if let Err(risk) = backups::check_backups(&config) {
+            tracing::warn!("{risk}");
+        }
         metrics.insecure_no_auth(cluster_key.is_none());
         let listeners = match bound {
             Some(listeners) => listeners,
@@ -82,6 +89,9 @@ impl Prepared {
                 Origin::find(&config, &join_options, discovery.as_ref(), client, peer).await?
             }
         };
+        if matches!(origin, Origin::InitialMember) && !is_initialized(&config.data_dir) {
+            backups::check_none_exists(&config)?;
+        }
         let initial_members = config.initial_members(addresses.peer);
         let prepared = Self {
             config,

@@ -49,6 +49,10 @@ pub struct Conditions {
     /// Release 0.6 does not report them.
     #[serde(deserialize_with = "empty_if_absent")]
     pub observations: Option<Observations>,
+    /// Whether this member seals backups with a cluster key of which it knows no copy outside its
+    /// data directory. Release 0.7 does not report it.
+    #[serde(deserialize_with = "empty_if_absent")]
+    pub lacks_key_copy: bool,
 }
 
 impl Conditions {

@@ -72,8 +72,16 @@ async fn a_store_that_was_bootstrapped_again_keeps_the_backups_of_the_lost_one()
         node.kill();
         fs::remove_dir_all(&node.data_dir).expect("removed");
     }
+    let first = &mut fixture.cluster.nodes[0];
+    first.start();
+    assert_eq!(first.wait_exit().code(), Some(1), "it bootstraps beside its backups");
+    assert!(first.log().contains(&format!("{good}; if another member")), "{}", first.log());
+    // The disk of the backups is mounted only after the bootstrap.
+    let unmounted = fixture.directory.with_extension("unmounted");
+    fs::rename(&fixture.directory, &unmounted).expect("renamed");
     fixture.cluster.start_all();
-    fixture.cluster.nodes[0].wait_logged("a backup was taken").await;
+    fs::rename(&unmounted, &fixture.directory).expect("renamed");
+    fixture.restart_and_back_up().await;
 
     // The new store's own backups expire, also once its log is longer than the lost one's.
     for _ in 0..20 {

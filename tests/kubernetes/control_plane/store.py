@@ -130,7 +130,7 @@ class Store:
             target += ["--name", member.name]
             if self.chainfire:
                 peers = self.initial_cluster().replace("https://", "")
-                run(self.chainfire, *target, "--new-cluster", "--initial-cluster", peers)
+                run(self.chainfire, *target, "--new-cluster", "--generation=1", "--initial-cluster", peers)
             else:
                 run(
                     "etcdutl", *target, "--initial-cluster", self.initial_cluster(),
