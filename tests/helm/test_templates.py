@@ -180,6 +180,16 @@ class Templates(unittest.TestCase):
             self.assertEqual(members["spec"]["replicas"], 0)
             self.assertIn("chainfire/restore-job", members["metadata"]["annotations"])
 
+    def test_a_restore_fixes_no_bump_and_accepts_an_unsealed_archive_only_by_choice(self):
+        for values, expected in (
+            ({}, []),
+            ({"settings": {"backup": {"archive_seal": True}}}, []),
+            ({"settings": {"backup": {"archive_seal": False}}}, ["--allow-unsealed"]),
+            ({"image": {"tag": "0.7.0"}}, ["--generation=2"]),
+        ):
+            job = pod(render(**values, serviceAccountName="a", restore={"generation": 2, "archive": "s3://b"}), "Job")
+            self.assertEqual(job["spec"]["containers"][0]["args"][7:-1], expected)
+
     def test_a_copy_of_an_archive_is_restored_from_its_claim(self):
         job = pod(render(restore={"generation": 1, "archive": "file:///backup/a", "claim": "copy"}), "Job")
         self.assertIn({"name": "backup", "persistentVolumeClaim": {"claimName": "copy"}}, job["spec"]["volumes"])

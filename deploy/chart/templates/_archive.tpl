@@ -37,3 +37,8 @@ envFrom:
 - name: archive-ca
   secret: {secretName: {{ quote .caSecret }}, items: [{key: ca.crt, path: ca.crt}]}
 {{- end }}
+
+{{/* Not empty if the values turn the archive's seal off. */}}
+{{- define "chainfire.isUnsealed" -}}
+{{- if eq (toString ((.Values.settings).backup).archive_seal) "false" }}true{{ end }}
+{{- end }}

@@ -50,8 +50,11 @@ spec:
         {{- $bump := 500000000 }}
         {{- range until (int $restore.generation) }}{{ $bump = mul $bump 2 }}{{ end }}
         - --bump-revision={{ $bump }}
-        {{- else }}
+        {{- else if .Values.image.tag | default "" | regexMatch `^v?0\.[5-7]\b` }}
+        {{- /* Later releases take the bump from the clock. */}}
         - --generation={{ int $restore.generation }}
+        {{- else if and $restore.archive (include "chainfire.isUnsealed" .) }}
+        - --allow-unsealed
         {{- end }}
         {{- end }}
         - --cluster-key=/keys/cluster-key.toml
