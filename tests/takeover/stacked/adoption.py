@@ -1,6 +1,7 @@
 """The first day: the check, the takeover, the archive and the tools."""
 
 import re
+import shutil
 
 import yaml
 
@@ -9,7 +10,9 @@ from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import wait_for
 from tests.takeover.stacked.guide import filled_in
 from tests.takeover.stacked.observe import CONTROLLERS, holders
-from tests.takeover.stacked.site import Site
+from tests.takeover.stacked.site import KEYS, Site
+
+S3_CREDENTIALS = {"EXAMPLE_ID": s3.KEY, "EXAMPLE_SECRET": s3.SECRET}
 
 
 def check(site: Site) -> None:
@@ -63,20 +66,24 @@ def archive(site: Site) -> None:
     proxy = s3.Proxy()
     for machine in site.machines:
         proxy.serve_on(machine.host)
-    values = {"https://s3.example.com": proxy.url, "EXAMPLE_ID": s3.KEY, "EXAMPLE_SECRET": s3.SECRET}
-    edit, fields, set_variables = site.guide.section("Archive to object storage")
-    local_etcd = yaml.safe_load(filled_in(fields, values))["etcd"]["local"]
+    (pack_keys,) = site.guide.section("1. Keep the keys")
+    edit, fields, set_variables, rehearse = site.guide.section("3. Start the archive")
+    endpoint = {"https://s3.example.com": proxy.url}
+    local_etcd = yaml.safe_load(filled_in(fields, endpoint))["etcd"]["local"]
     site.variables = {entry["name"]: entry["value"] for entry in local_etcd["extraEnvs"]}
     first = site.machines[0]
     with site.under_writes():
+        first.shell(filled_in(pack_keys, S3_CREDENTIALS))
+        shutil.copy(first.root / KEYS, site.kept_keys)
+        for machine in site.machines:
+            site.install_keys(machine)
         first.edit_cluster_configuration(edit, local_etcd)
         for machine in site.machines:
-            machine.shell(filled_in(set_variables, values))
-        save_key, rehearse = site.guide.section("Keep the cluster key")
-        for machine in site.machines:
-            machine.shell(save_key)
+            machine.shell(filled_in(set_variables, endpoint))
         wait_until_restorable(site)
         first.shell(rehearse)
+    visible = first.shell("kubectl -n kube-system get configmaps,pods -o yaml")
+    expect("s3-credentials" in visible and s3.SECRET not in visible, "the API server shows the bucket's secret")
     site.verify("the archive")
 
 

@@ -6,9 +6,11 @@ from collections.abc import Iterator
 
 import yaml
 
+from tests.archive import s3
 from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import wait_for
 from tests.kubernetes.control_plane.node import MIRROR_PODS
+from tests.takeover.stacked.adoption import S3_CREDENTIALS
 from tests.takeover.stacked.guide import filled_in
 from tests.takeover.stacked.kubelet import PODS
 from tests.takeover.stacked.machine import Machine
@@ -66,7 +68,6 @@ def renew_certificates(site: Site) -> None:
 
 def replace_host(site: Site) -> None:
     reset, check = site.guide.section("Remove and add a host")
-    save_key, _ = site.guide.section("Keep the cluster key")
     machine, *others = site.machines
     with site.under_writes(others):
         machine.route_api_to(others[0])
@@ -79,10 +80,10 @@ def replace_host(site: Site) -> None:
         for name in PODS:
             others[0].api().status_of("DELETE", f"{MIRROR_PODS}/{name}-{machine.name}?gracePeriodSeconds=0")
         site.verify(f"kubeadm reset on {machine.name}")
+        site.install_keys(machine)
         machine.definitions = ""
         site.add(machine)
         machine.shell(check)
-        machine.shell(save_key)
     site.verify("the image and the variables of the new host")
 
 
@@ -92,6 +93,11 @@ def upgrade_chainfire(site: Site) -> None:
     (definitions,) = site.guide.section("Prepare the hosts")
     edit, fields = site.guide.section("4. Tell kubeadm")
     first = site.machines[0]
+    set_credentials, remove_credentials = site.guide.section("The bucket's credentials under 0.7")
+    for machine in site.machines:
+        machine.shell(filled_in(set_credentials, S3_CREDENTIALS))
+    variables = site.variables
+    site.variables = variables | {"AWS_ACCESS_KEY_ID": s3.KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET}
     for tag in (PREVIOUS_TAG, site.registry.tag):
         values = {site.registry.tag: tag}
         with site.under_writes():
@@ -102,3 +108,7 @@ def upgrade_chainfire(site: Site) -> None:
         version = first.shell("in_member chainfire --version").strip()
         site.verify(f"a move to {version}", tag)
     first.shell(finish)
+    for machine in site.machines:
+        machine.shell(remove_credentials)
+    site.variables = variables
+    site.verify("the removal of the credentials from the manifests")

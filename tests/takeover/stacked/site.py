@@ -19,6 +19,8 @@ from tests.takeover.stacked.machine import Machine
 from tests.takeover.stacked.observe import client_of
 from tests.takeover.stacked.registry import REPOSITORY, Registry
 
+KEYS = "var/backups/etcd/keys.tar"
+
 
 class Site:
     def __init__(self, directory: Path, binary: str, previous_binary: str) -> None:
@@ -30,6 +32,8 @@ class Site:
         self.cluster.configuration["kubernetesVersion"] = self.machines[0].release
         # What every member must have, once the guide has set it.
         self.variables: dict[str, str] = {}
+        # The only file that the operator keeps outside the hosts.
+        self.kept_keys = directory / "keys.tar"
         self.namespaces = (f"writes-{number}" for number in itertools.count())
 
     @classmethod
@@ -69,6 +73,11 @@ class Site:
         for machine in self.machines:
             if machine is not source:
                 shutil.copy(source.root / path, machine.root / path)
+
+    def install_keys(self, machine: Machine) -> None:
+        (unpack,) = self.guide.section("2. Install the keys")
+        shutil.copy(self.kept_keys, machine.root / KEYS)
+        machine.shell(unpack)
 
     def verify(self, event: str, tag: str = "") -> None:
         """The cluster serves, and every member has our image and the guide's variables."""
