@@ -99,7 +99,7 @@ async fn a_backup_saved_under_load_restores_as_a_new_cluster_with_a_bumped_revis
         let bump = bump.get_or_insert(named.expect("a number")).to_string();
         let made = run_ok(&[&restore[..], &["--bump-revision", &bump]].concat());
         assert!(!made.contains(&old_cluster), "the restored cluster must have a new ID: {made}");
-        assert!(node.data_dir.join("member/snap/db").is_file(), "etcd refuses the directory");
+        assert!(node.data_dir.join("member/snap/db").is_dir(), "etcd refuses the directory");
     }
     // A different member list is rejected as another cluster's. The same list, or none, is
     // accepted.
