@@ -7,7 +7,7 @@
 //! # Invariants
 //! - Each change is audited under `@node`, and the last one as `root_recover`.
 //! - No working access key is removed, except a temporary one when root has reached its limits.
-//! - Enabling root reactivates none of its old access keys.
+//! - Enabling root reactivates neither its old access keys nor its password.
 //!
 //! # On failure
 //! The next step follows from the tables alone, so a repeated call continues.
@@ -90,6 +90,9 @@ fn next_step(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> Access
     if !root.active {
         return match tables.keys_of(ROOT).find(|key| key.active) {
             Some(key) => AccessOperation::SetKeyActive { id: key.id.clone(), active: false },
+            None if tables.passwords.contains_key(ROOT) => {
+                AccessOperation::SetPassword { user: name, password: None, adds_user: false }
+            }
             None => AccessOperation::SetUserActive { name, active: true },
         };
     }
@@ -119,5 +122,28 @@ fn next_step(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> Access
             let ends_seconds = now_seconds + TEMPORARY_SECONDS;
             create(KeyLimits { ends_seconds, is_temporary: true, ..KeyLimits::default() })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::{ClusterKey, SecretKey};
+    use crate::types::User;
+
+    #[test]
+    fn a_disabled_root_loses_its_password_before_it_is_enabled() {
+        let random = &mut entropy::source();
+        let keyring = Keyring::offline(ClusterKey::generate("c", random));
+        let key = keyring.root_key(random);
+        let root = User { name: ROOT.to_owned(), roles: [ROOT.to_owned()].into(), active: false };
+        let password = keyring.seal_hash(ROOT, &SecretKey::new("leaked"), random);
+        let edits = [AccessEdit::SetUser(root), AccessEdit::SetPassword(password)];
+        let tables = AccessTables::default().edited(1, &edits);
+        let step = next_step(&tables, &key, 0);
+        assert!(matches!(step, AccessOperation::SetPassword { password: None, .. }), "{step:?}");
+        let tables = tables.edited(2, &[AccessEdit::RemovePassword(ROOT.to_owned())]);
+        let step = next_step(&tables, &key, 0);
+        assert!(matches!(step, AccessOperation::SetUserActive { active: true, .. }), "{step:?}");
     }
 }

@@ -23,8 +23,14 @@ async fn the_cluster_key_is_rotated_under_write_load() {
     let before = std::fs::read_to_string(&file).expect("readable");
     let load = Load::start(&client, "load", 4);
     for step in 1..=3 {
-        let printed =
-            run_ok(&["keygen", "rotate", text(&file), "--endpoints", &cluster.endpoints()]);
+        let endpoints = cluster.endpoints();
+        let mut rotate = vec!["keygen", "rotate", text(&file), "--endpoints", &endpoints];
+        if step == 3 {
+            // The load goes on using root's first access key.
+            assert!(refused(&rotate).contains("derives from the old keys"));
+            rotate.push("--force");
+        }
+        let printed = run_ok(&rotate);
         assert!(printed.contains(&format!("step {step} of 3")), "{printed}");
         // During this rolling restart, each node runs with peers that have not taken the step yet.
         for node in &mut cluster.nodes {

@@ -1,14 +1,14 @@
 //! Checks whether the members are ready for the next step of a cluster key rotation.
 //!
-//! A step is refused if a member is known to need the keys that it changes, or if the cluster at
-//! `--endpoints` is unreachable. Without `--endpoints`, an unreachable cluster causes only a
-//! warning: the file may be on a machine without access to it, which earlier releases allow too. A
-//! skipped restart loses no data, because the file keeps every master key.
+//! A step is refused unless every member is known to have taken the previous one. The last step is
+//! also refused while the old file is still root, through the access key that derives from it.
 
+use crate::auth::ClusterKey;
 use crate::auth::cluster_key::RotationStep;
 use crate::cli::failure::CommandError;
 use crate::cli::global::GlobalOptions;
-use crate::client::{DEFAULT_ENDPOINT, Error, Failure};
+use crate::client::{Error, Failure};
+use crate::types::access::ROOT;
 use crate::types::member_health::{KeyIds, MemberHealth};
 
 /// The result of the check.
@@ -16,51 +16,59 @@ use crate::types::member_health::{KeyIds, MemberHealth};
 enum Verdict {
     /// All of them can take the step.
     Ready,
-    /// No member is known to object, but not all could be checked, for this reason.
-    Unchecked(String),
     /// The step must not be taken, for this reason.
     Refused(String),
 }
 
-/// Checks whether the members allow `step` on a key file with `ids`. Returns a warning, if any.
+/// Checks whether the cluster allows `step` on the key file `key`.
 pub(super) fn check(
     global: &GlobalOptions,
-    ids: &KeyIds,
+    key: &ClusterKey,
     step: RotationStep,
-) -> Result<Option<String>, CommandError> {
+) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let queried = runtime.block_on(async {
-        Ok(global.one_shot_client()?.build()?.cluster().member_health().await?)
-    });
-    let queried = queried.map_err(|error: CommandError| error.explained(&global.rejections));
-    match decide(queried.as_deref(), global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
-        Verdict::Ready => Ok(None),
-        Verdict::Unchecked(reason) => {
-            Ok(Some(format!("not checked that every member has taken the previous step: {reason}")))
-        }
-        Verdict::Refused(reason) => {
-            let reason = format!("{reason}; the file is unchanged, and --force skips this check");
-            Err(Error::Failed(Failure::Refused { reason }).into())
-        }
-    }
+    let reason = match runtime.block_on(Box::pin(query(global, key, step))) {
+        Ok(Verdict::Ready) => return Ok(()),
+        Ok(Verdict::Refused(reason)) => reason,
+        Err(error) => format!("cannot query the members: {}", error.explained(&global.rejections)),
+    };
+    let reason = format!("{reason}; the file is unchanged, and --force skips this check");
+    Err(Error::Failed(Failure::Refused { reason }).into())
 }
 
-/// Decides from the members' health. `has_endpoints` means that `--endpoints` is not the default.
-fn decide(
-    queried: Result<&[MemberHealth], &CommandError>,
-    has_endpoints: bool,
-    ids: &KeyIds,
+async fn query(
+    global: &GlobalOptions,
+    key: &ClusterKey,
     step: RotationStep,
-) -> Verdict {
-    let not_reached = if has_endpoints { Verdict::Refused } else { Verdict::Unchecked };
-    let members = match queried {
-        Ok(members) => members,
-        Err(error) => return not_reached(format!("cannot query the members: {error}")),
-    };
+) -> Result<Verdict, CommandError> {
+    let client = global.one_shot_client()?.build()?;
+    let verdict = decide(&client.cluster().member_health().await?, &key.ids(), step);
+    if verdict != Verdict::Ready || step != RotationStep::Finished {
+        return Ok(verdict);
+    }
+    let of_root = client.access().keys_of(ROOT).await?;
+    let is_active = |id: &String| of_root.iter().any(|it| it.active && it.id == *id);
+    let Some(id) = former_root_key_ids(key).find(is_active) else { return Ok(Verdict::Ready) };
+    Ok(Verdict::Refused(format!(
+        "root's access key {id} derives from the old keys; run 'key rotate root --out FILE', \
+         replace each root-credentials.toml with that file, and run 'key remove {id}'"
+    )))
+}
+
+/// Returns the IDs of root's access keys that anyone with an earlier copy of the file can compute.
+fn former_root_key_ids(key: &ClusterKey) -> impl Iterator<Item = String> {
+    key.former_keys().map(|master_key| {
+        let former = ClusterKey { master_key: master_key.clone(), ..key.clone() };
+        former.root_credentials().access_key_id
+    })
+}
+
+/// Decides from the members' health.
+fn decide(members: &[MemberHealth], ids: &KeyIds, step: RotationStep) -> Verdict {
     let reported = || members.iter().filter_map(|member| member.health.as_ref());
     let keys = || reported().map(|health| health.cluster_key.as_ref());
     if keys().any(|keys| keys.is_none_or(|keys| keys.file_id != ids.file_id)) {
-        return not_reached(
+        return Verdict::Refused(
             "the endpoints belong to a cluster with another cluster key".to_owned(),
         );
     }
@@ -86,7 +94,7 @@ fn decide(
         ));
     }
     if members.is_empty() || reported().count() < members.len() {
-        Verdict::Unchecked("members of an older release do not report their keys".to_owned())
+        Verdict::Refused("not every member has reported its keys".to_owned())
     } else {
         Verdict::Ready
     }
@@ -122,27 +130,17 @@ mod tests {
     }
 
     #[test]
-    fn without_endpoints_only_a_member_that_is_known_to_lag_stops_a_step() {
+    fn a_step_needs_every_member_to_report_the_keys_in_the_file() {
         let lagging = KeyIds { accepted: None, ..ids(1) };
-        for (queried, expected) in [
-            (Ok(vec![member(Some(ids(1)))]), ["ready", "ready"]),
-            (Ok(vec![member(Some(lagging))]), ["refused", "refused"]),
-            (Err(CommandError::Client(Failure::Overloaded.into())), ["warned", "refused"]),
-            (Ok(vec![member(Some(ids(2)))]), ["warned", "refused"]),
-            (Ok(vec![member(Some(ids(1))), member(None)]), ["warned", "warned"]),
-            (Ok(Vec::new()), ["warned", "warned"]),
+        for (members, is_ready) in [
+            (vec![member(Some(ids(1)))], true),
+            (vec![member(Some(lagging))], false),
+            (vec![member(Some(ids(2)))], false),
+            (vec![member(Some(ids(1))), member(None)], false),
+            (Vec::new(), false),
         ] {
-            let verdict = |has_endpoints| match decide(
-                queried.as_deref(),
-                has_endpoints,
-                &ids(1),
-                RotationStep::Switched,
-            ) {
-                Verdict::Ready => "ready",
-                Verdict::Unchecked(_) => "warned",
-                Verdict::Refused(_) => "refused",
-            };
-            assert_eq!([false, true].map(verdict), expected, "{queried:?}");
+            let verdict = decide(&members, &ids(1), RotationStep::Switched);
+            assert_eq!(verdict == Verdict::Ready, is_ready, "{members:?}");
         }
     }
 }

@@ -88,12 +88,11 @@ fn rotate(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let key = ClusterKey::load(file)?;
-    let ids = key.ids();
-    let (key, step) = key.rotated(&mut entropy::source());
-    if !force && let Some(warning) = members::check(global, &ids, step)? {
-        terminal.warn(&warning);
+    let (next, step) = key.clone().rotated(&mut entropy::source());
+    if !force {
+        members::check(global, &key, step)?;
     }
-    key.replace(file)?;
+    next.replace(file)?;
     let done = match step {
         RotationStep::Announced => "step 1 of 3: new keys are accepted, and not used yet",
         RotationStep::Switched => "step 2 of 3: the new keys are used, and the old ones accepted",

@@ -28,17 +28,21 @@ fn client(cluster: &Cluster, credentials: &Credentials) -> Client {
     builder.follow_leader(false).build().expect("valid addresses")
 }
 
+/// Waits until `command` is refused for this reason, and checks that it has left the key file alone.
+async fn check_refusal(command: &[&str], file: &Path, reason: &str) {
+    let before = fs::read(file).expect("read");
+    eventually(reason, async || refused(command).contains(reason).then_some(())).await;
+    assert_eq!(fs::read(file).expect("read"), before);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_rotation_waits_for_every_member() {
     let (mut cluster, file) = with_own_key_file(3);
     let endpoint = cluster.nodes[0].client.to_string();
     let rotate = ["keygen", "rotate", text(&file), "--endpoints", &endpoint];
-    let check_refused = async |reason: &str| {
-        let before = fs::read(&file).expect("read");
-        eventually(reason, async || refused(&rotate).contains(reason).then_some(())).await;
-        assert_eq!(fs::read(&file).expect("read"), before);
-    };
+    let new_root = cluster.directory().join("new-root.toml");
+    let check_refused = async |reason: &str| check_refusal(&rotate, &file, reason).await;
     let check_step_succeeds = async |step: &str| {
         let output = async || Some(chainfire(&rotate)).filter(|it| it.status.success());
         let output = eventually(step, output).await;
@@ -53,8 +57,19 @@ async fn a_rotation_waits_for_every_member() {
         cluster.nodes[2].kill();
         check_refused("unreachable or still joining: n3;").await;
         cluster.nodes[2].restart();
-        check_step_succeeds(next).await;
+        if next == "step 2" {
+            check_step_succeeds(next).await;
+        }
     }
+    let first = root_credentials().access_key_id;
+    check_refused(&format!("{first} derives from the old keys")).await;
+    run_ok(&["--endpoints", &endpoint, "key", "rotate", "root", "--out", text(&new_root)]);
+    let as_new_root = ["--credentials", text(&new_root)];
+    run_ok(&[&["--endpoints", &endpoint, "key", "remove", &first], &as_new_root[..]].concat());
+    let rotate = [&rotate[..], &as_new_root].concat();
+    let output = async || Some(chainfire(&rotate)).filter(|it| it.status.success());
+    assert!(eventually("step 3", output).await.stdout.starts_with(b"step 3"));
+    let check_refused = async |reason: &str| check_refusal(&rotate, &file, reason).await;
 
     // Distributing an outdated copy would lose the master key in use.
     fs::copy(cluster_key_file(), &file).expect("copied");
