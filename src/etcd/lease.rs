@@ -75,7 +75,6 @@ async fn renew(api: &Api, context: &Context, id: i64) -> Result<LeaseKeepAliveRe
     // Take the header first. Clients may rely on the lease having been alive at its revision.
     let header = api.header_now();
     api.check_jwt_for_leases(context, &[id])?;
-    api.service.check_leased_keys(context.caller()?, &[id], true, context.within).await?;
     let request = LeaseRequest::KeepAlive { ids: vec![id] };
     let deadline = Instant::now() + context.within;
     let response = loop {
@@ -134,7 +133,6 @@ pub(super) async fn leases(
         let response = api.service.lease(context.caller()?, request, context.within).await?;
         let LeaseResponse::List(ids, more) = response else { break };
         api.check_jwt_for_leases(context, &ids)?;
-        api.service.check_leased_keys(context.caller()?, &ids, false, context.within).await?;
         after = ids.last().copied().unwrap_or(after);
         leases.extend(ids.into_iter().map(|id| LeaseStatus { id }));
         if !more {

@@ -1,9 +1,7 @@
 //! Lease renewals and queries.
 //!
-//! Any user may learn that a lease exists. Of its keys, a user sees only those that it may read. On
-//! etcd's port, etcd's stricter rules apply.
-
-use std::time::Duration;
+//! As in etcd, renewing a lease needs the permission to write its keys, and listing the leases needs
+//! the permission to read the keys of all. Any user may ask for the time to live of a lease.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -27,31 +25,6 @@ const KEYS_EXAMINED_MAX: usize = 65_536;
 const PAGE_KEYS: usize = 1_024;
 
 impl FrontEnd {
-    /// Checks that a caller may read, or may write, every key of these leases, as etcd requires.
-    ///
-    /// # Errors
-    /// The caller lacks the permission for at least one key.
-    pub async fn check_leased_keys(
-        &self,
-        caller: Caller,
-        ids: &[LeaseId],
-        writes: bool,
-        within: Duration,
-    ) -> Result<(), NodeError> {
-        let session = self.session(caller);
-        let mut may_use_all = true;
-        session.visit_lease_actions(ids, writes, |action| {
-            may_use_all &= session.may(action);
-            Ok(())
-        })?;
-        if may_use_all {
-            return Ok(());
-        }
-        // The permission may just have been granted through another member.
-        self.try_to_catch_up(within).await;
-        session.visit_lease_actions(ids, writes, |action| session.check_permission(action))
-    }
-
     /// Returns every key of a lease.
     ///
     /// # Errors
@@ -81,7 +54,7 @@ impl Session {
         self.permit(None, Action::Leases)?;
         match request {
             LeaseRequest::KeepAlive { ids } => {
-                Ok(LeaseResponse::KeptAlive(self.backend.leases.renew(ids).await?))
+                Ok(LeaseResponse::KeptAlive(self.renew(ids, deadline).await?))
             }
             LeaseRequest::TimeToLive { id, keys } => {
                 self.backend.raft.read_barrier(deadline).await?;
@@ -92,9 +65,67 @@ impl Session {
                 let mut ids = self.backend.raft.lease_ids(after, LEASES_LISTED_MAX + 1);
                 let more = ids.len() > LEASES_LISTED_MAX;
                 ids.truncate(LEASES_LISTED_MAX);
+                if !self.await_lease_permission(&ids, false, deadline).await? {
+                    self.visit_lease_actions(&ids, false, |action| self.check_permission(action))?;
+                }
                 Ok(LeaseResponse::List(ids, more))
             }
         }
+    }
+
+    /// Renews the leases whose keys the caller may write, and fails if there are only others. Beside
+    /// a permitted lease they get the TTL 0, so that one refusal does not end all leases of a client.
+    async fn renew(&self, ids: Vec<LeaseId>, deadline: Instant) -> Result<Vec<u64>, NodeError> {
+        if self.await_lease_permission(&ids, true, deadline).await? {
+            return self.backend.leases.renew(ids).await;
+        }
+        let check = |id: &LeaseId| {
+            self.visit_lease_actions(&[*id], true, |action| self.check_permission(action))
+        };
+        let mut permitted = Vec::new();
+        let mut positions = Vec::new();
+        let mut refusal = None;
+        for (position, id) in ids.iter().enumerate() {
+            match check(id) {
+                Ok(()) => {
+                    permitted.push(*id);
+                    positions.push(position);
+                }
+                Err(error @ NodeError::PermissionDenied { .. }) => {
+                    refusal = Some(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(refusal) = refusal.filter(|_| permitted.is_empty()) {
+            return Err(refusal);
+        }
+        let renewed = self.backend.leases.renew(permitted).await?;
+        let mut ttls_seconds = vec![0; ids.len()];
+        for (position, ttl_seconds) in positions.into_iter().zip(renewed) {
+            ttls_seconds[position] = ttl_seconds;
+        }
+        Ok(ttls_seconds)
+    }
+
+    /// Returns whether the caller may read, or may write, every key of these leases. If not, it tries
+    /// to catch up, because the permission may just have been granted through another member.
+    async fn await_lease_permission(
+        &self,
+        ids: &[LeaseId],
+        writes: bool,
+        deadline: Instant,
+    ) -> Result<bool, NodeError> {
+        let mut may_use_all = true;
+        self.visit_lease_actions(ids, writes, |action| {
+            may_use_all &= self.may(action);
+            Ok(())
+        })?;
+        if !may_use_all {
+            let within = deadline.saturating_duration_since(Instant::now());
+            Box::pin(self.backend.try_to_catch_up(within)).await;
+        }
+        Ok(may_use_all)
     }
 
     /// Visits the read, or the write, of each key of these leases. A caller with that permission on

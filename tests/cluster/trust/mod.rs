@@ -2,6 +2,7 @@
 
 mod deleted_log;
 mod keys;
+mod leases;
 mod read_only;
 mod records;
 mod reports;
