@@ -64,8 +64,8 @@ impl Default for EtcdApiConfig {
 pub struct EtcdMode {
     /// Listeners for etcd's clients, in place of `listen_etcd`.
     pub clients: Vec<ListenUrl>,
-    /// The ports among them that come from `--listen-client-http-urls`.
-    pub http_ports: Vec<u16>,
+    /// The addresses among them that come from `--listen-client-http-urls`. They serve no gRPC.
+    pub http_addresses: Vec<SocketAddr>,
     /// Listeners for peers. The first is `listen_peer`.
     pub peers: Vec<ListenUrl>,
     /// Listeners for metrics and probes, in place of `listen_metrics`.
@@ -120,6 +120,8 @@ pub struct EtcdMode {
     pub lease_ttl_min_s: i64,
     /// The cost with which new passwords are hashed.
     pub bcrypt_cost: Option<u32>,
+    /// Whether the TTL of a token counts from the login, as that of a JWT does.
+    pub has_absolute_token_ttl: bool,
     /// The key of `--auth-token jwt`.
     pub jwt: Option<JwtKey>,
 }

@@ -139,6 +139,8 @@ pub(super) async fn disable(
     api.trusted.ok_or(Failure::CANNOT_DISABLE)?;
     api.catch_up(context).await?;
     if !api.is_open() {
+        // This comes first, so that a call that fails halfway can be repeated.
+        api.service.invalidate_tokens(context.within).await?;
         api.service
             .administer(context.caller()?, LogOperation::SetAuthEnabled(false), context.within)
             .await?;
@@ -223,7 +225,9 @@ pub(super) async fn user_change_password(
     request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Failure> {
     let AuthUserChangePasswordRequest { name, password } = request;
-    let new = NewPassword { user: user_name(name)?, password: Some(password), adds_user: false };
+    // As in etcd, an empty password leaves the user without one, so that no login succeeds.
+    let password = Some(password).filter(|password| !password.is_empty());
+    let new = NewPassword { user: user_name(name)?, password, adds_user: false };
     api.set_password(context, new).await?;
     Ok(AuthUserChangePasswordResponse { header: api.header_now() })
 }

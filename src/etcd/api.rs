@@ -170,7 +170,10 @@ impl Api {
             signature_rules,
             timeout,
             range_bytes_max,
-            tokens: Tokens::new(Duration::from_secs(config.token_ttl_s)),
+            tokens: Tokens::new(
+                Duration::from_secs(config.token_ttl_s),
+                parts.mode.has_absolute_token_ttl,
+            ),
             config,
             ready_timeout: parts.ready_timeout,
             trusted: parts.trusted,

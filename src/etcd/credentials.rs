@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::context::Context;
 use super::failure::Failure;
+use super::grpc::is_grpc;
 use super::identity::{Peer, PeerCertificate};
 use super::methods::Method;
 use super::{Api, Trusted, jwt};
@@ -30,12 +31,17 @@ use crate::{clock, entropy};
 /// The headers that may contain a token, in this order.
 const TOKEN_HEADERS: [&str; 3] = ["token", "authorization", "grpc-metadata-token"];
 
+/// The header that a JSON gateway adds to the gRPC calls that it makes for its clients.
+const GATEWAY_HEADER: &str = "grpcgateway-accept";
+
 /// What the headers and the connection of a call say about its caller.
 #[derive(Clone)]
 pub(super) struct Credentials {
     method: &'static Method,
     token: Option<HeaderValue>,
     certificate: Option<Arc<PeerCertificate>>,
+    /// Whether that certificate names the user once authentication is enabled.
+    names_user: bool,
     /// Whether the call comes from a web page that the operator has not allowed.
     is_foreign: bool,
     presented: Moment,
@@ -61,10 +67,23 @@ impl Api {
             method,
             token: TOKEN_HEADERS.iter().find_map(|name| headers.get(*name)).cloned(),
             certificate: certificate.cloned(),
+            names_user: self.takes_user_from_certificate(headers),
             is_foreign: self.is_foreign(headers) && self.listed_origin(headers).is_none(),
             presented: self.moment(),
             agent: UserAgent::of(headers),
         }
+    }
+
+    /// As in etcd, a common name is a user only with `--client-cert-auth`, and only over gRPC: the
+    /// certificate of an HTTP request may be a proxy's. `chainfire serve` has no such flag.
+    fn takes_user_from_certificate(&self, headers: &HeaderMap) -> bool {
+        let is_direct = is_grpc(headers) && !headers.contains_key(GATEWAY_HEADER);
+        self.trusted.is_none() || self.mode.trusts_certificates && is_direct
+    }
+
+    /// Returns the certificate of a call, if it names the call's user.
+    fn naming_certificate<'a>(&self, credentials: &'a Credentials) -> Option<&'a PeerCertificate> {
+        credentials.certificate.as_deref().filter(|_| credentials.names_user || self.is_open())
     }
 
     fn moment(&self) -> Moment {
@@ -125,7 +144,8 @@ impl Api {
 
     /// Reports a call that relies on a certificate which names no active user.
     fn note_unknown_certificate(&self, credentials: &Credentials, remote: SocketAddr) {
-        if let Credentials { method, token: None, certificate: Some(certificate), .. } = credentials
+        if let Credentials { method, token: None, .. } = credentials
+            && let Some(certificate) = self.naming_certificate(credentials)
             && !method.needs_no_user()
             && self
                 .keyring
@@ -204,7 +224,7 @@ impl Api {
         if !is_foreign && let Some(trusted) = self.trusted_user(certificate.as_deref(), remote) {
             return Ok(Some(trusted));
         }
-        match (token, certificate) {
+        match (token, self.naming_certificate(credentials)) {
             (Some(token), _) => self.bearer(keyring, token, || method.uses_keys()).map(Some),
             (None, Some(certificate)) => self.certified(keyring, certificate, method).map(Some),
             (None, None) if self.is_open() && !is_foreign => Err(Failure::UNTRUSTED),

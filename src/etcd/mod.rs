@@ -53,6 +53,7 @@ mod signed;
 mod stall;
 mod tokens;
 mod unary;
+pub mod upgrade;
 mod watch;
 mod web;
 mod websocket;

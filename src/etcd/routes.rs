@@ -1,12 +1,12 @@
 //! Routes each request: to gRPC by its content type, and otherwise to JSON by its path.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ALLOW, CONTENT_TYPE, HeaderValue,
-    UPGRADE,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ALLOW, HeaderValue, UPGRADE,
 };
 use http::{HeaderMap, Method as Verb, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -40,12 +40,14 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// The methods by gRPC name and by JSON path.
 pub(super) struct Routes {
     api: Arc<Api>,
+    serves_grpc: bool,
     by_name: HashMap<&'static str, &'static Method>,
     by_path: HashMap<&'static str, (&'static Method, Types)>,
 }
 
 impl Routes {
-    pub(super) fn new(api: Arc<Api>) -> Self {
+    /// Returns the routes of the listener at this address.
+    pub(super) fn new(api: Arc<Api>, listener: SocketAddr) -> Self {
         for method in METHODS.iter().filter(|method| method.name.starts_with("etcdserverpb.")) {
             api.metrics.expect_grpc_calls(method.name, matches!(method.handler, Handler::Unary(_)));
         }
@@ -55,7 +57,9 @@ impl Routes {
             method.paths.iter().filter_map(move |path| Some((*path, (method, types.clone()?))))
         });
         let by_name = METHODS.iter().map(|method| (method.name, method));
-        Self { api, by_name: by_name.collect(), by_path: by_path.collect() }
+        // All Unix sockets have one address, with port 0.
+        let serves_grpc = listener.port() == 0 || !api.mode.http_addresses.contains(&listener);
+        Self { api, serves_grpc, by_name: by_name.collect(), by_path: by_path.collect() }
     }
 
     /// Serves a request.
@@ -63,10 +67,12 @@ impl Routes {
         if self.api.is_foreign_page(request.headers()) {
             return gateway::refuse_unread(request.into_body(), &Failure::PERMISSION_DENIED).await;
         }
-        let is_grpc = request
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = grpc::is_grpc(request.headers());
+        if is_grpc && !self.serves_grpc {
+            discard(request.into_body()).await;
+            let text = "this listener serves only HTTP; send gRPC to --listen-client-urls";
+            return Status::unimplemented(text).into_http();
+        }
         if let (Some(_), Some(keyring)) = (self.api.trusted, &self.api.keyring)
             && !keyring.has_users()
             && (request.method() == Verb::POST || request.headers().contains_key(UPGRADE))

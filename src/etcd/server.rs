@@ -66,7 +66,7 @@ impl EtcdServer {
         limits: ConnectionLimits,
         metrics: NodeMetrics,
     ) -> Self {
-        let routes = Arc::new(Routes::new(api.clone()));
+        let routes = Arc::new(Routes::new(api.clone(), listener.local_addr()));
         let tls = listener.tls().cloned();
         let protocol = EtcdProtocol { routes, api, tls, metrics };
         Self { listening: listener.serve(protocol, limits) }

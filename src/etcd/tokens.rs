@@ -1,7 +1,7 @@
 //! Keeps a token valid while it is in use, as etcd does. Many clients never ask for a second one.
 //!
 //! A token carries its expiry, so that every member accepts it. Each node extends the tokens that it
-//! sees.
+//! sees. With `--auth-token jwt`, none is extended, because etcd cannot extend a JWT.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,6 +18,8 @@ const SWEEP_EVERY_S: u64 = 60;
 /// The tokens in use on this node. Times are in seconds since 1970.
 pub(super) struct Tokens {
     ttl_s: u64,
+    /// Whether the TTL counts from the login, and not from the last use.
+    is_absolute: bool,
     extended: Mutex<Extended>,
 }
 
@@ -28,8 +30,8 @@ struct Extended {
 }
 
 impl Tokens {
-    pub(super) fn new(ttl: Duration) -> Self {
-        Self { ttl_s: ttl.as_secs(), extended: Mutex::default() }
+    pub(super) fn new(ttl: Duration, is_absolute: bool) -> Self {
+        Self { ttl_s: ttl.as_secs(), is_absolute, extended: Mutex::default() }
     }
 
     /// Returns when a token expires that is issued or used `now`.
@@ -44,6 +46,9 @@ impl Tokens {
         now: u64,
         verify: impl Fn(u64) -> Option<T>,
     ) -> Option<T> {
+        if self.is_absolute {
+            return verify(now);
+        }
         if let Some(bearer) = verify(now + self.ttl_s - self.ttl_s / YOUNG_PARTS) {
             return Some(bearer);
         }
@@ -69,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_token_expires_only_after_a_full_ttl_without_use() {
-        let tokens = Tokens::new(Duration::from_secs(100));
+        let tokens = Tokens::new(Duration::from_secs(100), false);
         let expires = tokens.expiry(0);
         let is_valid =
             |token, now| tokens.bearer(token, now, |at| (at < expires).then_some(())).is_some();
@@ -79,5 +84,14 @@ mod tests {
         );
         assert!(!is_valid("idle", 101));
         assert_eq!(tokens.bearer("used", 290, |_| None::<()>), None, "its credential was revoked");
+    }
+
+    #[test]
+    fn use_does_not_extend_an_absolute_ttl() {
+        let tokens = Tokens::new(Duration::from_secs(100), true);
+        let expires = tokens.expiry(0);
+        let is_valid =
+            |now| tokens.bearer("used", now, |at| (at < expires).then_some(())).is_some();
+        assert_eq!([0, 90, 100, 101].map(is_valid), [true, true, true, false]);
     }
 }

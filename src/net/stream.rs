@@ -69,9 +69,14 @@ impl Stream {
     /// Returns the other end's verified certificate, in DER. Returns `None` on a plaintext socket,
     /// or if no certificate was requested.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
-        let Self::Tls(stream) = self else { return None };
+        self.peer_chain().first().map(|certificate| &certificate[..])
+    }
+
+    /// Returns that certificate, followed by the others that the other end has presented.
+    pub(crate) fn peer_chain(&self) -> &[rustls::pki_types::CertificateDer<'static>] {
+        let Self::Tls(stream) = self else { return &[] };
         let (_, session) = stream.get_ref();
-        session.peer_certificates()?.first().map(|certificate| &certificate[..])
+        session.peer_certificates().unwrap_or_default()
     }
 }
 

@@ -6,6 +6,7 @@
 //! # Invariants
 //! - A key is accepted only over verified TLS, unless the network is trusted.
 //! - A node that has run never generates or replaces a key.
+//! - Neither does a node that a member has told that it is not listed, because that member has one.
 
 use std::time::Duration;
 
@@ -14,13 +15,13 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
 
 use super::error::{JoinError, StartError};
+use super::tls::Certificates;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::auth::{ClusterKey, IfExposed};
 use crate::config::NodeConfig;
 use crate::entropy;
-use crate::net::TlsClient;
-use crate::rpc::peer::key_exchange::fetch;
+use crate::rpc::peer::key_exchange::{KeyResponse, fetch};
 use crate::storage::detached::NO_NODE;
 use crate::storage::directory::is_initialized;
 use crate::storage::names::{CLAIM, IDENTITY};
@@ -32,10 +33,14 @@ use crate::types::{NodeId, RequestError};
 const PAUSE: Duration = Duration::from_millis(100);
 /// How often the reason for the missing key is logged.
 const LOG_EVERY: Duration = Duration::from_secs(2);
+/// The pause while a member does not list this node. It audits each request.
+const UNLISTED_PAUSE: Duration = Duration::from_millis(500);
+/// How long a joining node waits for the members to learn that it was added.
+const LISTING_WAIT: Duration = Duration::from_secs(3);
 const FIRST_NODE: NodeId = 1;
 
 /// Writes the cluster key to the data directory, if it can be obtained.
-pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Result<(), StartError> {
+pub(super) async fn obtain(config: &NodeConfig, tls: &Certificates) -> Result<(), StartError> {
     let directory = &config.data_dir;
     let auth = &config.auth;
     let path = directory.join(CLUSTER_KEY_FILE);
@@ -57,11 +62,24 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
         return Ok(());
     }
     let mut log_at = Instant::now() + LOG_EVERY;
+    let mut unlisted_since = None;
     let key = loop {
         match request_key(config, &others, tls).await {
-            KeyResponse::Key(key) => break *key,
+            Round::Key(key) => break *key,
             _ if has_run || path.exists() => return Ok(()),
-            KeyResponse::Refused(address) => {
+            Round::NotListed(address) => {
+                let since = *unlisted_since.get_or_insert_with(Instant::now);
+                let reason = not_listed(config, &address);
+                if !config.join.is_empty() && since.elapsed() >= LISTING_WAIT {
+                    return Err(JoinError::Refused(RequestError::Refused { reason }).into());
+                }
+                if Instant::now() >= log_at {
+                    log_at = Instant::now() + LOG_EVERY;
+                    tracing::warn!("waiting for the cluster key: {reason}");
+                }
+                sleep(UNLISTED_PAUSE).await;
+            }
+            Round::Refused(address) => {
                 let reason = format!(
                     "{address} does not share its cluster key; if the cluster was started with a key \
                      file, give that file with --cluster-key, and otherwise give every member a peer \
@@ -69,18 +87,18 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
                 );
                 return Err(JoinError::Refused(RequestError::Refused { reason }).into());
             }
-            KeyResponse::None(_) if own == FIRST_NODE => {
+            Round::None(_) if own == FIRST_NODE && unlisted_since.is_none() => {
                 break ClusterKey::generate_shared(&mut entropy::source());
             }
-            KeyResponse::None(_) if others.is_empty() => return Ok(()),
-            KeyResponse::None(errors) if Instant::now() >= log_at => {
+            Round::None(_) if others.is_empty() => return Ok(()),
+            Round::None(errors) if Instant::now() >= log_at => {
                 log_at = Instant::now() + LOG_EVERY;
                 tracing::warn!(
                     error = errors.join("; "),
                     "waiting for the other members of --initial-cluster"
                 );
             }
-            KeyResponse::None(_) => {}
+            Round::None(_) => {}
         }
         sleep(PAUSE).await;
     };
@@ -94,6 +112,16 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
         key.root_credentials().create(&credentials)?;
     }
     Ok(())
+}
+
+fn not_listed(config: &NodeConfig, member: &str) -> String {
+    let own = config.advertised_peer(config.listen_peer);
+    format!(
+        "no member was added at {own}, according to {member}; run 'etcdctl member add {} \
+         --peer-urls URL' first, and check that --peer-cert-file is valid for the host of that URL \
+         and is not revoked",
+        config.name
+    )
 }
 
 /// Returns this node's ID, if it has one yet, and the peer addresses of the other members.
@@ -116,8 +144,11 @@ fn members(config: &NodeConfig) -> Result<(NodeId, Vec<String>), StartError> {
     Ok((own, members.into_values().chain(config.join.iter().cloned()).collect()))
 }
 
-enum KeyResponse {
+/// The result of asking every member once.
+enum Round {
     Key(Box<ClusterKey>),
+    /// The member at this address does not list this node, and no other member provided a key.
+    NotListed(String),
     /// The member at this address refused, and no other member provided a key.
     Refused(String),
     /// No member responded, for these reasons.
@@ -127,27 +158,30 @@ enum KeyResponse {
 async fn request_key(
     config: &NodeConfig,
     members: &[String],
-    tls: Option<&TlsClient>,
-) -> KeyResponse {
+    certificates: &Certificates,
+) -> Round {
+    let tls = certificates.to_peers.as_ref();
     let trusts_network = config.etcd_mode.as_ref().is_some_and(|mode| mode.trusts_network);
     let mut requests = FuturesUnordered::new();
     for address in members {
         requests.push(async move {
             let is_plain = trusts_network && tls.is_none_or(|tls| tls.allows_plain(address));
-            if is_plain && let Ok(response) = fetch(address, None).await {
+            if is_plain && let Ok(response) = fetch(address, None, None).await {
                 return (address, Ok(response));
             }
-            (address, fetch(address, tls).await)
+            (address, fetch(address, tls, certificates.peer.as_ref()).await)
         });
     }
+    let mut unlisted = None;
     let mut refused = None;
     let mut errors = Vec::new();
     while let Some((address, response)) = requests.next().await {
         match response {
-            Ok(Some(key)) => return KeyResponse::Key(Box::new(key)),
-            Ok(None) => refused = Some(address.clone()),
+            Ok(KeyResponse::Key(key)) => return Round::Key(key),
+            Ok(KeyResponse::NotListed) => unlisted = Some(Round::NotListed(address.clone())),
+            Ok(KeyResponse::Refused) => refused = Some(Round::Refused(address.clone())),
             Err(error) => errors.push(error.to_string()),
         }
     }
-    refused.map_or(KeyResponse::None(errors), KeyResponse::Refused)
+    unlisted.or(refused).unwrap_or(Round::None(errors))
 }

@@ -68,6 +68,21 @@ impl Certificates {
         })
     }
 
+    /// Returns the check of callers on the peer port. `listed` returns the other members' addresses.
+    #[cfg(feature = "etcd")]
+    pub(super) fn member_check(
+        &self,
+        mode: &EtcdMode,
+        listed: impl Fn() -> Vec<String> + Send + Sync + 'static,
+    ) -> crate::rpc::peer::MemberCheck {
+        crate::rpc::peer::MemberCheck {
+            listed: std::sync::Arc::new(listed),
+            has_allowed_names: mode.peer_policy.has_allowed_names(),
+            peers: self.peer.clone(),
+            clients: self.http.clone(),
+        }
+    }
+
     /// Returns the files to watch, for each listener.
     pub(super) fn listeners(&self) -> Vec<TlsListener> {
         let mut listeners = Vec::new();

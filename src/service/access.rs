@@ -13,6 +13,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::checks::validate_request_id;
+use super::front_end::FrontEnd;
 use super::session::Session;
 use crate::access::Action;
 use crate::actors::Keyring;
@@ -20,6 +21,7 @@ use crate::auth::Credentials;
 use crate::auth::password::PASSWORD_BYTES_MAX;
 use crate::auth::password::{BCRYPT_BYTES_MAX, bcrypt_hash};
 use crate::machine::StateView;
+use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
 use crate::types::command_format::COMMAND_FORMAT_VERSION;
@@ -34,6 +36,9 @@ use crate::{clock, entropy};
 /// The maximum size of the records in one page. A page always contains at least one record. The
 /// largest record, a role with the maximum number of permissions, takes about half of this.
 const PAGE_BYTES_MAX: usize = 1_024 * 1_024;
+
+/// How many users' tokens are invalidated concurrently.
+const INVALIDATIONS_MAX: usize = 64;
 
 /// How long `whoami` waits for a read barrier before it responds from the local state.
 const WHOAMI_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -181,6 +186,38 @@ impl Session {
             secret_access_key: credentials.secret_access_key.expose().to_owned(),
             cluster_name: credentials.cluster_name,
         })
+    }
+}
+
+impl FrontEnd {
+    /// Invalidates every token that a password has obtained, on every member. Calls that are running
+    /// continue. The caller must have been authorized, and this node must have caught up.
+    ///
+    /// # Errors
+    /// A change was not applied in time. The tokens of some users may be invalid already.
+    pub async fn invalidate_tokens(&self, within: Duration) -> Result<(), NodeError> {
+        let users = Vec::from_iter(self.backend.raft.access().passwords.keys().cloned());
+        for batch in users.chunks(INVALIDATIONS_MAX) {
+            let mut changes = Vec::new();
+            for user in batch {
+                changes.push(self.invalidate_tokens_of(user, Instant::now() + within));
+            }
+            futures_util::future::try_join_all(changes).await?;
+        }
+        Ok(())
+    }
+
+    async fn invalidate_tokens_of(&self, user: &str, deadline: Instant) -> Result<(), NodeError> {
+        // Read as late as possible, because the change replaces whatever password is there.
+        let current = self.backend.raft.access().passwords.get(user).cloned();
+        let next = self.backend.auth.keyring().zip(current).and_then(|(keyring, current)| {
+            keyring.next_generation(&current, &mut entropy::source())
+        });
+        let Some(next) = next else { return Ok(()) };
+        let user = user.to_owned();
+        let change = AccessOperation::SetPassword { user, password: Some(next), adds_user: false };
+        let write = ForwardedWrite::of_cluster(Operation::Access(change));
+        self.backend.auth.change(write, deadline).await.map(drop)
     }
 }
 

@@ -16,3 +16,10 @@ pub struct TlsPolicy {
     /// A certificate revocation list, in DER or PEM.
     pub revocation_list: Option<PathBuf>,
 }
+
+impl TlsPolicy {
+    /// Returns whether only certificates with certain names or hosts are accepted.
+    pub fn has_allowed_names(&self) -> bool {
+        !self.common_names.is_empty() || !self.hosts.is_empty()
+    }
+}

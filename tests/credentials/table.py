@@ -24,6 +24,27 @@ HOLDERS = {
 EFFECTS = {"none": (True, True), "refused": (False, True), "ended": (False, False)}
 
 
+def fronts_of(credential):
+    """Only JSON carries a signature, and a certificate names a user only over gRPC."""
+    if credential.key:
+        return (Json,)
+    return (Grpc,) if credential.certificate else (Json, Grpc, WebSocket)
+
+
+def is_read_served(host, credential, key):
+    if credential.is_session:
+        call = Http(host, credential, "/v1/kv/range", {"key": key})
+    else:
+        call = fronts_of(credential)[0](host, credential, "Range", {"key": key})
+    try:
+        return call.ask()
+    except CheckError as error:
+        expect(credential.certificate and "failed to connect" in str(error), error)
+        return False
+    finally:
+        call.close()
+
+
 class Calls:
     """Every kind of call that a credential can make. `unsent` ones have yet to send a request."""
 
@@ -34,8 +55,7 @@ class Calls:
         self.lease = int(self.root("lease/grant", TTL=holders.LONG_S)["ID"])
         revision = self.write()
         holder.site.settle()
-        fronts = (Json,) if credential.key else (Grpc, Json, WebSocket)
-        for front in () if credential.is_session else fronts:
+        for front in () if credential.is_session else fronts_of(credential):
             self.open_on_etcd_port(front, partial(front, host, credential))
         if credential.key:
             self.unsent["Http put"] = Http(host, credential, "/v1/kv/put", {"key": holder.name.encode()})
@@ -80,15 +100,9 @@ class Calls:
         self.running[label].send()
         wait_for(label, lambda: "kvs" in self.root("kv/range", key=b64(b"%s/%x" % (name, self.lease))), 30)
 
-    def is_new_call_served(self):
-        try:
-            return Json(self.holder.host, self.credential, "Range", {"key": self.key}).ask()
-        except OSError:
-            expect(self.credential.certificate, "only a TLS handshake may fail")
-            return False
-
     def deviations(self, event, serves_requests, continues):
-        requests = {name: call.ask() for name, call in self.unsent.items()} | {"a new call": self.is_new_call_served()}
+        requests = {name: call.ask() for name, call in self.unsent.items()}
+        requests["a new call"] = is_read_served(self.holder.host, self.credential, self.key)
         self.write()
         for key in self.locks:
             self.root("kv/deleterange", key=key)
@@ -99,8 +113,8 @@ class Calls:
         waits = ("Lock", "Campaign") if isinstance(self.holder, holders.Jwt) else ()
         expected = {name: serves_requests if name.endswith(waits) else continues for name in self.running}
         if is_certificate and not serves_requests:
-            # The second watch has ended these streams.
-            expected |= {"Grpc Watch": False, "WebSocket Watch": False}
+            # The second watch has ended this stream.
+            expected |= {"Grpc Watch": False}
         return wrong + [f"running {name}" for name, call in self.running.items() if call.is_served() != expected[name]]
 
     def close(self):
@@ -115,12 +129,11 @@ def expired(new_holder, open_calls, life_s=3):
     credential = holder.issue(life_s)
     try:
         calls = open_calls(holder, credential)
-        expect(Json(holder.host, credential, "Range", {"key": holder.name.encode()}).ask(), "expired too soon")
+        expect(is_read_served(holder.host, credential, holder.name.encode()), "expired too soon")
     except (CheckError, OSError):
         if life_s > 20:
             raise
         return expired(new_holder, open_calls, 3 * life_s)
-    # Polling the member would extend a token.
     end = time.time() + life_s + 1
     wait_for("the expiry", lambda: time.time() > end)
     return calls

@@ -26,7 +26,8 @@ def gets_key(member, context=None):
         with context.wrap_socket(plain) if context else plain as stream:
             stream.sendall(b"\x94CHFKEY\n")
             stream.settimeout(TIMEOUT_S if context or member.peer_url.startswith("http:") else 1)
-            return b"master_key" in stream.makefile("rb").read()
+            response = stream.makefile("rb")
+            return b"master_key" in response.read(int.from_bytes(response.read(2)))
     except OSError:
         return False
 
@@ -47,7 +48,7 @@ def peer_ca(cluster):
             expect_equal(http_get(a.address, port, "/version", context)[0], 0, "a stranger")
     for command in ("user add root:secret", "auth enable"):
         a.ctl(*command.split())
-    refused(a.ctl, "auth", "status", saying="permission denied")
+    refused(a.ctl, "auth", "status", saying="user name is empty")
     for member in cluster.members:
         member.client_flags.append("--user=root:secret")
     # Each restore leaves root with an access key that no longer works, and root may have only two.

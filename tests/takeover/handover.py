@@ -10,6 +10,7 @@ import shutil
 import signal
 from pathlib import Path
 
+from tests.harness.certificates import certificate
 from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import wait_for
 from tests.takeover.client import expect_same
@@ -102,6 +103,24 @@ def wait_serving(*members):
 def followers_first(cluster):
     leader = cluster.leader()
     return sorted(cluster.members, key=lambda it: it is leader)
+
+
+def nameless_dialers(cluster):
+    """The members connect with a certificate that names no host, so each must show that of its listener."""
+    cluster.add_with_tls("abc")
+    certificate("dialer", ca="ca")
+    for member in cluster.members:
+        member.flags |= {"peer_client_cert_file": "dialer.crt", "peer_client_key_file": "dialer.key"}
+    cluster.start()
+    first, second, leader = followers_first(cluster)
+    cluster.check()
+    first.server.stop()
+    cluster.check(second)
+    cluster.kill()
+    hand_over(cluster, first, second)
+    second.wait_logged("a member reads etcd's log")
+    wait_serving(replace(cluster, leader))
+    cluster.check()
 
 
 def compare(cluster, seed):

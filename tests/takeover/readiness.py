@@ -40,6 +40,18 @@ def own_certificates(cluster):
     expect("not ready before the changeover" in (plan := cluster.plan(a)), plan)
 
 
+def certificate_of_a_user(cluster):
+    """Authentication is disabled, but would give the waiting member's clients the rights of its certificate."""
+    a, b, _ = cluster.add_with_tls("abc")
+    cluster.start()
+    b.ctl("user", "add", "a", "--no-password")
+    a.ctl("get", "k")
+    a.server.stop(signal.SIGTERM)
+    expect('names the user "a"' in (plan := cluster.plan(a)), plan)
+    cluster.replace(a).wait_logged("names the user")
+    expect(not is_ready(a), "ready although its clients fail")
+
+
 def separate_http(cluster):
     """Also with a learner, which is the first by its address."""
     learner, a, b, c = cluster.add("labc")

@@ -189,11 +189,31 @@ impl Keyring {
 
     /// Encrypts a password of which only the hash is known.
     pub fn seal_hash(&self, user: &str, hash: &SecretKey, rng: &mut impl CryptoRng) -> Password {
-        let mut nonce = [0; NONCE_BYTES];
         let mut version = [0; 8];
-        rng.fill_bytes(&mut nonce);
         rng.fill_bytes(&mut version);
-        let version = u64::from_be_bytes(version);
+        self.seal_version(user, hash, u64::from_be_bytes(version), rng)
+    }
+
+    /// Returns the same password in a version for which no token was issued, or `None` if the cluster
+    /// key does not decrypt it.
+    pub fn next_generation(
+        &self,
+        password: &Password,
+        rng: &mut impl CryptoRng,
+    ) -> Option<Password> {
+        let hash = self.open_password(password)?;
+        Some(self.seal_version(&password.user, &hash, password.next_generation(), rng))
+    }
+
+    fn seal_version(
+        &self,
+        user: &str,
+        hash: &SecretKey,
+        version: u64,
+        rng: &mut impl CryptoRng,
+    ) -> Password {
+        let mut nonce = [0; NONCE_BYTES];
+        rng.fill_bytes(&mut nonce);
         let id = password_id(user);
         let of = self.sealed_for(&id, version);
         let sealed_hash = self.cluster.stored_hash(hash, &of, nonce).into();

@@ -75,7 +75,7 @@ impl AuthView {
             return principal.is_joining_node();
         }
         if let Some(version) = password::version_in(id) {
-            return self.password(&principal.0).is_some_and(|known| known.version == version);
+            return self.password(&principal.0).is_some_and(|known| known.has_version(version));
         }
         if id.starts_with(TRUSTED_ID) {
             return !self.tables.is_etcd_auth_enabled();

@@ -1,5 +1,6 @@
 //! `--check`: a dry run of the takeover. It converts the data in a temporary directory, tries what a
-//! start does on this host, and asks the other members.
+//! start does on this host, and asks the other members. On a member that runs Chainfire already, it
+//! checks the upgrade instead.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,6 +19,7 @@ use crate::cli::terminal::Terminal;
 use crate::config::{EtcdMode, NodeConfig};
 use crate::etcd::database::convert::{ConvertError, Converted, EtcdData};
 use crate::etcd::database::read::{Backend, MemberDirectory, Wal};
+use crate::etcd::upgrade::{self, Refusals};
 use crate::node::takeover::forecast::{Findings, Forecast, REMOVED, Runs};
 use crate::node::takeover::source;
 use crate::storage::directory::takeover::{check_names, comes_from_etcd, has_etcd_data, progress};
@@ -52,10 +54,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     notes.iter().for_each(|note| terminal.warn(note));
     check_member(data_dir, config.etcd_mode.as_ref().and_then(|mode| mode.wal_dir.as_deref()))?;
     if holds_data(data_dir) {
-        return Err(CommandError::Usage(format!(
-            "{} already holds Chainfire's data",
-            data_dir.display()
-        )));
+        return check_upgrade(config, terminal);
     }
     if progress(data_dir).is_some() || comes_from_etcd(data_dir) && !has_etcd_data(data_dir) {
         return Err(CommandError::Usage(format!(
@@ -92,6 +91,31 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
     }
     check.host();
     check.conclude("this member can be taken over")
+}
+
+/// Prints whom this release refuses although the previous one served them.
+fn check_upgrade(config: &NodeConfig, mut terminal: Terminal) -> Result<(), CommandError> {
+    let mode = config.etcd_mode.clone().unwrap_or_default();
+    let Refusals { warnings, problems } =
+        upgrade::refusals(config, &mode).map_err(|error| CommandError::Etcd(error.to_string()))?;
+    let mut print = |label, text: &str| print_line(&mut terminal, label, text);
+    print("source", "Chainfire's data; these are the changes from release 0.7")?;
+    warnings.iter().try_for_each(|warning| print("warning", warning))?;
+    problems.iter().try_for_each(|problem| print("problem", problem))?;
+    if !problems.is_empty() {
+        let reason = "this member cannot be upgraded; nothing was changed";
+        return Err(CommandError::Etcd(reason.to_owned()));
+    }
+    Ok(print("result", "these flags and certificates allow the upgrade; nothing was changed")?)
+}
+
+fn print_line(
+    terminal: &mut Terminal,
+    label: &str,
+    text: impl std::fmt::Display,
+) -> io::Result<()> {
+    terminal.line(format!("{label:12}{text}"))?;
+    terminal.flush()
 }
 
 impl Check<'_> {
@@ -260,8 +284,7 @@ impl Check<'_> {
     }
 
     fn print(&mut self, label: &str, text: impl std::fmt::Display) -> io::Result<()> {
-        self.terminal.line(format!("{label:12}{text}"))?;
-        self.terminal.flush()
+        print_line(&mut self.terminal, label, text)
     }
 }
 

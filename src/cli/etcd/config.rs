@@ -74,7 +74,7 @@ impl Plan {
         let defaults = NodeConfig::default();
         let mut clients = listeners(given, "listen-client-urls", Some(ETCD_PORT))?;
         let for_http = listeners(given, "listen-client-http-urls", None)?;
-        let http_ports = for_http.iter().map(|url| url.address.port()).collect();
+        let http_addresses = for_http.iter().map(|url| url.address).collect();
         clients.extend(for_http);
         let unless_all = |flag| {
             let items = Some(given.list(flag)).filter(|items| !items.contains(&"*"));
@@ -82,7 +82,7 @@ impl Plan {
         };
         let mut mode = EtcdMode {
             clients,
-            http_ports,
+            http_addresses,
             peers: listeners(given, "listen-peer-urls", Some(PEER_PORT))?,
             metrics: listeners(given, "listen-metrics-urls", None)?,
             client_urls: urls(given, "advertise-client-urls")?,
@@ -158,6 +158,7 @@ impl Plan {
         let ttl = crate::input::duration(option("ttl=").unwrap_or("5m"))
             .map_err(|error| FlagError::invalid(flag, error))?;
         self.config.etcd_api.token_ttl_s = ttl.as_secs().clamp(1, u32::MAX.into());
+        self.config.etcd_mode.get_or_insert_default().has_absolute_token_ttl = true;
         let method = option("sign-method=").unwrap_or_default();
         let private = option("priv-key=");
         match jwt::load_key(method, option("pub-key="), private) {

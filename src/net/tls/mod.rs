@@ -14,6 +14,8 @@
 mod client;
 #[cfg(feature = "server")]
 mod client_certificates;
+#[cfg(feature = "server")]
+mod constraints;
 mod files;
 #[cfg(all(fuzzing, feature = "server"))]
 pub mod fuzzing;
@@ -44,6 +46,8 @@ pub(crate) use client::EtcdPeerFiles;
 pub use client::TlsClient;
 pub use client::system_ca;
 #[cfg(feature = "server")]
+pub use constraints::NotAnIssuer;
+#[cfg(feature = "server")]
 pub use files::TlsServerFiles;
 pub use files::{IdentityFiles, TlsClientFiles, TlsFileError};
 #[cfg(feature = "server")]
@@ -54,6 +58,8 @@ pub use presented::PresentedChain;
 pub(crate) use refused::with_refused_name;
 #[cfg(feature = "server")]
 pub use server::{FileStamp, Opened, TlsServer, is_for_host_of};
+#[cfg(feature = "server")]
+pub use verifier::{is_issued_by, non_issuers};
 
 use super::tls_error::TlsError;
 use crate::net::socket::TcpStream;

@@ -4,10 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
+use rustls::server::danger::ClientCertVerifier as _;
 
 use super::TlsServer;
 use super::validity::not_after;
+use super::verifier::Verifier;
 use crate::net::Stream;
 use crate::sync::Mutex;
 
@@ -23,7 +24,7 @@ pub struct PresentedChain {
 
 /// The result of a verification. It holds until the files are reloaded or a certificate expires.
 struct Verdict {
-    verifier: Weak<dyn ClientCertVerifier>,
+    verifier: Weak<Verifier>,
     until_seconds: u64,
     is_valid: bool,
 }

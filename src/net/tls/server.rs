@@ -10,21 +10,23 @@ use std::time::{Duration, SystemTime};
 
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::version::TLS12;
-use rustls::{ServerConfig, SupportedProtocolVersion};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::version::{TLS12, TLS13};
+use rustls::{CertificateError, ClientConfig, ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::client_certificates::ClientCertificates;
-use super::files::{IdentityFiles, TlsFileError, TlsServerFiles, authorities, certificates, unfit};
+use super::files::{IdentityFiles, TlsFileError, TlsServerFiles, certificates, unfit};
+use super::names::is_for_host;
 use super::refused::RecordingVerifier;
 use super::verifier::Verifier;
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error, validity};
 use crate::auth::IfExposed;
+use crate::net::Stream;
 use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 use crate::types::tls_policy::TlsPolicy;
@@ -58,9 +60,10 @@ struct ServerState {
 
 struct Loaded {
     configs: [Arc<ServerConfig>; 2],
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    clients: Option<Arc<Verifier>>,
     not_after: Option<u64>,
-    /// The expiry of the server's own certificate.
+    /// The server's own certificate, and its expiry.
+    own: Option<CertificateDer<'static>>,
     own_not_after: Option<u64>,
 }
 
@@ -152,6 +155,60 @@ impl TlsServer {
         current.own_not_after.is_some_and(|end| end < now_seconds)
     }
 
+    /// Returns whether the server's certificate is valid for the host of `address`.
+    pub(crate) fn is_for_host_of(&self, address: &str) -> bool {
+        let current = self.state.current.read().unwrap_or_else(PoisonError::into_inner);
+        current.own.as_ref().is_some_and(|own| is_for_host_of(address, own))
+    }
+
+    /// Returns whether the server would refuse a client with this chain as revoked.
+    pub(crate) fn has_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((verifier, (leaf, intermediates))) =
+            self.client_verifier().zip(chain.split_first())
+        else {
+            return false;
+        };
+        let verified = verifier.verify_client_cert(leaf, intermediates, UnixTime::now());
+        verified.is_err_and(|error| error == CertificateError::Revoked.into())
+    }
+
+    /// Presents the server's certificate inside a connection that this node has opened. That
+    /// connection has verified the other end already.
+    pub(crate) async fn accept_inside<'a>(
+        &self,
+        stream: &'a mut Stream,
+    ) -> io::Result<tokio_rustls::server::TlsStream<&'a mut Stream>> {
+        let own = {
+            let current = self.state.current.read().unwrap_or_else(PoisonError::into_inner);
+            current.configs[0].cert_resolver.clone()
+        };
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(io::Error::other)?
+            .with_no_client_auth()
+            .with_cert_resolver(own);
+        config.send_tls13_tickets = 0;
+        TlsAcceptor::from(Arc::new(config)).accept(stream).await
+    }
+
+    /// The other end of [`accept_inside`](Self::accept_inside). The client must present a
+    /// certificate of this server's CA that is valid for the host of `address`.
+    pub(crate) async fn connect_inside<'a>(
+        &self,
+        stream: &'a mut Stream,
+        address: &str,
+    ) -> io::Result<tokio_rustls::client::TlsStream<&'a mut Stream>> {
+        let verifier = self.client_verifier().ok_or(io::ErrorKind::PermissionDenied)?;
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
+        let name = name_at(address).map_err(io::Error::other)?;
+        TlsConnector::from(Arc::new(config)).connect(name, stream).await
+    }
+
     /// Returns the record of the certificates that its clients have presented.
     pub(crate) fn client_certificates(&self) -> &ClientCertificates {
         &self.state.client_certificates
@@ -162,7 +219,7 @@ impl TlsServer {
         self.state.policy.is_some()
     }
 
-    pub(super) fn client_verifier(&self) -> Option<Arc<dyn ClientCertVerifier>> {
+    pub(super) fn client_verifier(&self) -> Option<Arc<Verifier>> {
         self.state.current.read().unwrap_or_else(PoisonError::into_inner).clients.clone()
     }
 
@@ -210,12 +267,20 @@ impl fmt::Debug for TlsServer {
 /// Returns whether a certificate, in DER, is valid for the host of `address` (`HOST:PORT`). This
 /// does not check that it is trusted, which the TLS handshake does.
 pub fn is_for_host_of(address: &str, certificate: &[u8]) -> bool {
+    let Ok(name) = name_at(address) else { return false };
     let certificate = CertificateDer::from(certificate);
-    let Ok(certificate) = ParsedCertificate::try_from(&certificate) else { return false };
-    name_at(address).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
+    let parsed = ParsedCertificate::try_from(&certificate);
+    parsed.is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
+        || is_for_host(&certificate, &name.to_str())
 }
 
 impl IdentityFiles {
+    /// Returns the common name of the certificate, if it can be read and has one.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn common_name(&self) -> Option<String> {
+        super::common_name(certificates(&self.certificate).ok()?.first()?)
+    }
+
     /// Returns whether the certificate can be read, and is valid for the host of `address`.
     pub(crate) fn is_for_host_of(&self, address: &str) -> bool {
         let chain = certificates(&self.certificate).unwrap_or_default();
@@ -239,20 +304,16 @@ fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, Tl
     let configs = for_versions(|versions| {
         config(files, policy, clients.clone(), versions, chain.clone(), key.clone_key())
     })?;
-    let own_not_after = chain.first().and_then(|own| validity::not_after(own));
-    Ok(Loaded { configs, clients, not_after, own_not_after })
+    let own = chain.first().cloned();
+    let own_not_after = own.as_ref().and_then(|own| validity::not_after(own));
+    Ok(Loaded { configs, clients, not_after, own, own_not_after })
 }
 
-fn client_verifier(
-    ca: &Path,
-    policy: Option<&TlsPolicy>,
-) -> Result<Arc<dyn ClientCertVerifier>, TlsFileError> {
-    if let Some(policy) = policy {
-        return Ok(Verifier::load(Some(ca), policy)?);
+fn client_verifier(ca: &Path, policy: Option<&TlsPolicy>) -> Result<Arc<Verifier>, TlsFileError> {
+    match policy {
+        Some(policy) => Verifier::load(Some(ca), policy),
+        None => Verifier::without_exceptions(ca),
     }
-    let roots = Arc::new(authorities(ca)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    verifier.build().map_err(|error| unfit(ca, &error))
 }
 
 /// Returns the provider without the TLS 1.2 suites that are not named. Go leaves the hash out of some names.
@@ -270,7 +331,7 @@ fn offering(tls12_suites: Option<&[String]>) -> CryptoProvider {
 fn config(
     files: &TlsServerFiles,
     policy: Option<&TlsPolicy>,
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    clients: Option<Arc<Verifier>>,
     versions: &[&'static SupportedProtocolVersion],
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,

@@ -1,4 +1,4 @@
-//! The expiry of a certificate (RFC 5280, 4.1), which rustls checks but does not report.
+//! The validity of a certificate (RFC 5280, 4.1), which rustls checks but does not report.
 //!
 //! Only that field is decoded. `x509_cert::Certificate` refuses certificates that rustls serves,
 //! such as those with a serial number of more than 21 bytes or a start before 1970.
@@ -11,11 +11,22 @@ use x509_cert::time::Time;
 /// Returns the last second in which a certificate is valid, in Unix time, or `None` if it is
 /// malformed.
 pub(super) fn not_after(certificate: &[u8]) -> Option<u64> {
+    validity_time(certificate, 1)
+}
+
+/// Returns the first such second, or `None` if it is malformed or before 1970.
+pub(super) fn not_before(certificate: &[u8]) -> Option<u64> {
+    validity_time(certificate, 0)
+}
+
+fn validity_time(certificate: &[u8], position: usize) -> Option<u64> {
     let fields = signed_fields(certificate)?;
     // The sequences before it are the signature algorithm and the issuer.
     let validity = fields.iter().filter(|field| field.tag() == Tag::Sequence).nth(2)?;
     let mut times = SliceReader::new(validity.value()).ok()?;
-    let _not_before = AnyRef::decode(&mut times).ok()?;
+    for _ in 0..position {
+        AnyRef::decode(&mut times).ok()?;
+    }
     Some(Time::decode(&mut times).ok()?.to_unix_duration().as_secs())
 }
 

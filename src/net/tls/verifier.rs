@@ -4,6 +4,9 @@
 //! that is itself in the CA file, a certificate of version 1 or with `CA:TRUE` that a CA of that file
 //! signed directly, and a wildcard above a single label. A [`TlsPolicy`] then narrows what is
 //! accepted.
+//!
+//! Every certificate in the CA file vouches for itself, but for others only within its
+//! [`Constraints`].
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -30,52 +33,132 @@ use x509_cert::ext::pkix::{
 };
 use x509_cert::{Certificate, Version};
 
-use super::files::{TlsFileError, authorities, certificates, read_public, unfit};
+use super::constraints::{CLIENT_AUTH, Constraints, NotAnIssuer, SERVER_AUTH};
+use super::files::{TlsFileError, certificates, read_public, unfit};
 use super::names::{common_name, is_for_host};
 use super::provider;
 use super::validity::signed_fields;
 use crate::types::tls_policy::TlsPolicy;
 
-/// The extended key usages of a TLS server and of a TLS client (RFC 5280, 4.2.1.12).
-const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
-const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
-
 /// Verifies clients or servers.
 #[derive(Debug)]
 pub(super) struct Verifier {
     /// With `None`, every server is accepted, and no client is.
-    ca: Option<Authorities>,
+    ca: Option<Vec<Authority>>,
+    /// The subjects of those CAs.
+    subjects: Vec<DistinguishedName>,
+    has_exceptions: bool,
     policy: TlsPolicy,
     revoked_serials: HashSet<Vec<u8>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+/// One certificate of a CA file.
 #[derive(Debug)]
-struct Authorities {
-    certificates: Vec<CertificateDer<'static>>,
-    roots: Arc<RootCertStore>,
+struct Authority {
+    certificate: CertificateDer<'static>,
+    constraints: Constraints,
+    root: Arc<RootCertStore>,
     clients: Arc<dyn ClientCertVerifier>,
 }
 
-impl Authorities {
-    fn read(path: &Path) -> Result<Self, TlsFileError> {
-        let roots = Arc::new(authorities(path)?);
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
-        let clients = clients.map_err(|error| unfit(path, &error))?;
-        Ok(Self { certificates: certificates(path)?, roots, clients })
+impl Authority {
+    fn read_all(path: &Path) -> Result<Vec<Self>, TlsFileError> {
+        let provider = provider();
+        let mut all = Vec::new();
+        for certificate in certificates(path)? {
+            let mut root = RootCertStore::empty();
+            root.add(certificate.clone()).map_err(|error| unfit(path, &error))?;
+            let root = Arc::new(root);
+            let clients =
+                WebPkiClientVerifier::builder_with_provider(root.clone(), provider.clone());
+            let clients = clients.build().map_err(|error| unfit(path, &error))?;
+            let constraints = Constraints::of(&certificate);
+            all.push(Self { certificate, constraints, root, clients });
+        }
+        Ok(all)
     }
+}
+
+/// Returns the common name of each certificate in a CA file that vouches for no client but itself,
+/// and the reason.
+///
+/// # Errors
+/// Fails if the file is missing or invalid.
+pub fn non_issuers(ca: &Path) -> Result<Vec<(String, NotAnIssuer)>, TlsFileError> {
+    let certificates = certificates(ca)?;
+    let found = certificates.iter().filter_map(|certificate| {
+        let checked = Constraints::of(certificate).check_issuer(CLIENT_AUTH, UnixTime::now());
+        Some((common_name(certificate).unwrap_or_default(), checked.err()?))
+    });
+    Ok(found.collect())
+}
+
+/// Returns whether a member with the CA file `ca` accepts a caller with the file `certificate`.
+///
+/// # Errors
+/// Fails if a file is missing or invalid.
+pub fn is_issued_by(certificate: &Path, ca: &Path) -> Result<bool, TlsFileError> {
+    let verifier = Verifier::read(Some(ca), &TlsPolicy::default())?;
+    let chain = certificates(certificate)?;
+    let Some((leaf, intermediates)) = chain.split_first() else { return Ok(false) };
+    Ok(verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).is_ok())
 }
 
 impl Verifier {
     pub(super) fn load(ca: Option<&Path>, policy: &TlsPolicy) -> Result<Arc<Self>, TlsFileError> {
+        Self::read(ca, policy).map(Arc::new)
+    }
+
+    /// Returns a verifier that accepts nothing that rustls refuses.
+    pub(super) fn without_exceptions(ca: &Path) -> Result<Arc<Self>, TlsFileError> {
+        let verifier = Self::read(Some(ca), &TlsPolicy::default())?;
+        Ok(Arc::new(Self { has_exceptions: false, ..verifier }))
+    }
+
+    fn read(ca: Option<&Path>, policy: &TlsPolicy) -> Result<Self, TlsFileError> {
         let revoked = policy.revocation_list.as_deref().map(read_revocations).transpose()?;
-        Ok(Arc::new(Self {
-            ca: ca.map(Authorities::read).transpose()?,
+        let ca = ca.map(Authority::read_all).transpose()?;
+        Ok(Self {
+            subjects: ca.iter().flatten().flat_map(|it| it.root.subjects()).collect(),
+            ca,
+            has_exceptions: true,
             policy: policy.clone(),
             revoked_serials: revoked.unwrap_or_default(),
             algorithms: provider().signature_verification_algorithms,
-        }))
+        })
+    }
+
+    /// Finds a certificate in the CA file that vouches for `leaf`. `verify` asks rustls about one of
+    /// them, with the intermediate CAs that may be used.
+    fn verify_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        usage: ObjectIdentifier,
+        now: UnixTime,
+        verify: impl Fn(&Authority, &[CertificateDer<'_>]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        // rustls ignores the key usage of an intermediate CA.
+        let intermediates = chain.iter().filter(|it| Constraints::of(it).is_ca());
+        let intermediates: Vec<_> = intermediates.cloned().collect();
+        let unknown = Error::from(CertificateError::UnknownIssuer);
+        let mut refusal = unknown.clone();
+        for authority in self.ca.iter().flatten() {
+            let depth = intermediates.len().min(authority.constraints.intermediates_max);
+            let verified = verify(authority, &intermediates[..depth]).and_then(|()| {
+                if authority.certificate == *leaf {
+                    return Ok(());
+                }
+                Ok(authority.constraints.check_issuer(usage, now)?)
+            });
+            match verified {
+                Ok(()) => return Ok(()),
+                Err(error) if error != unknown => refusal = error,
+                Err(_) => {}
+            }
+        }
+        self.reconsider(leaf, usage, now, refusal)
     }
 
     /// Accepts a certificate that rustls refused with `error`, if it is one of the exceptions.
@@ -86,18 +169,23 @@ impl Verifier {
         now: UnixTime,
         error: Error,
     ) -> Result<(), Error> {
-        let (Some(ca), Ok(parsed)) = (&self.ca, Certificate::from_der(leaf)) else {
+        let ca = self.ca.as_ref().filter(|_| self.has_exceptions);
+        let (Some(ca), Ok(parsed)) = (ca, Certificate::from_der(leaf)) else {
             return Err(error);
         };
+        if !Constraints::of(leaf).allows(usage) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
         let body = parsed.tbs_certificate();
-        if !ca.certificates.contains(leaf) {
+        if !ca.iter().any(|authority| authority.certificate == *leaf) {
             let is_version_1 = body.version() == Version::V1 && body.extensions().is_none();
-            let is_exception = is_version_1 || is_marked_as_ca(&parsed) && allows(&parsed, usage);
+            let is_exception = is_version_1 || is_marked_as_ca(&parsed) && is_understood(&parsed);
             if !is_exception {
                 return Err(error);
             }
             // Name constraints are not evaluated here. A version 1 certificate has no names to check.
-            let issuers = ca.certificates.iter().flat_map(|it| Certificate::from_der(it));
+            let issuers = ca.iter().filter(|it| it.constraints.check_issuer(usage, now).is_ok());
+            let issuers = issuers.flat_map(|it| Certificate::from_der(&it.certificate));
             let mut issuers = issuers.filter(|issuer| is_version_1 || !constrains_names(issuer));
             if !issuers.any(|issuer| self.has_issued(&issuer, &parsed)) {
                 return Err(CertificateError::UnknownIssuer.into());
@@ -114,14 +202,12 @@ impl Verifier {
     fn has_issued(&self, issuer: &Certificate, leaf: &Certificate) -> bool {
         let own = issuer.tbs_certificate();
         let body = leaf.tbs_certificate();
-        let is_ca = own.version() == Version::V1 || is_marked_as_ca(issuer);
         let (Ok(message), Ok(named)) = (body.to_der(), body.signature().to_der()) else {
             return false;
         };
         let mut algorithms =
             self.algorithms.all.iter().filter(|it| is_encoding_of(&named, &it.signature_alg_id()));
-        is_ca
-            && own.subject() == body.issuer()
+        own.subject() == body.issuer()
             && algorithms.any(|it| has_signed(issuer, *it, &message, leaf.signature().raw_bytes()))
     }
 
@@ -171,7 +257,7 @@ impl Verifier {
 
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.ca.as_ref().map_or(&[], |ca| ca.clients.root_hint_subjects())
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -180,10 +266,9 @@ impl ClientCertVerifier for Verifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let ca = self.ca.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        if let Err(error) = ca.clients.verify_client_cert(leaf, chain, now) {
-            self.reconsider(leaf, CLIENT_AUTH, now, error)?;
-        }
+        self.verify_chain(leaf, chain, CLIENT_AUTH, now, |authority, intermediates| {
+            authority.clients.verify_client_cert(leaf, intermediates, now).map(drop)
+        })?;
         self.check_policy(leaf, chain).map(|()| ClientCertVerified::assertion())
     }
 
@@ -226,16 +311,17 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(ca) = &self.ca {
+        if self.ca.is_some() {
             let parsed = ParsedCertificate::try_from(leaf)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &ca.roots,
-                chain,
-                now,
-                self.algorithms.all,
-            )
-            .or_else(|error| self.reconsider(leaf, SERVER_AUTH, now, error))?;
+            self.verify_chain(leaf, chain, SERVER_AUTH, now, |authority, intermediates| {
+                verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    &authority.root,
+                    intermediates,
+                    now,
+                    self.algorithms.all,
+                )
+            })?;
             if !is_for_host(leaf, &name.to_str()) {
                 verify_server_name(&parsed, name)?;
             }
@@ -277,16 +363,11 @@ fn constrains_names(issuer: &Certificate) -> bool {
     extensions.any(|extension| extension.extn_id == NameConstraints::OID)
 }
 
-/// Returns whether the extensions allow `usage`. One that is critical and unknown allows nothing.
-fn allows(leaf: &Certificate, usage: ObjectIdentifier) -> bool {
-    let body = leaf.tbs_certificate();
+/// Returns whether every critical extension is known.
+fn is_understood(leaf: &Certificate) -> bool {
     let known = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID, SubjectAltName::OID];
-    let mut extensions = body.extensions().into_iter().flatten();
-    if extensions.any(|extension| extension.critical && !known.contains(&extension.extn_id)) {
-        return false;
-    }
-    let usages = body.get_extension::<ExtendedKeyUsage>();
-    usages.is_ok_and(|usages| usages.is_none_or(|(_, usages)| usages.0.contains(&usage)))
+    let mut extensions = leaf.tbs_certificate().extensions().into_iter().flatten();
+    !extensions.any(|extension| extension.critical && !known.contains(&extension.extn_id))
 }
 
 fn has_signed(
@@ -337,7 +418,7 @@ mod tests {
 
     use rcgen::{
         CertificateParams, CertifiedIssuer, CustomExtension, DnType, ExtendedKeyUsagePurpose,
-        GeneralSubtree, IsCa, KeyPair,
+        GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose,
     };
 
     use super::*;
@@ -369,6 +450,108 @@ mod tests {
             verifier.verify_client_cert(leaf.der(), &[], now).is_ok(),
             verifier.verify_server_cert(leaf.der(), &[], &name, &[], now).is_ok(),
         ]
+    }
+
+    /// Returns whether a client with this chain is accepted, with the exceptions and without them.
+    fn accepted_client(chain: &[&CertificateDer<'static>], ca_file: &str) -> [bool; 2] {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, ca_file).expect("written");
+        let verifiers = [
+            Verifier::load(Some(file.path()), &TlsPolicy::default()),
+            Verifier::without_exceptions(file.path()),
+        ];
+        let intermediates: Vec<_> = chain[1..].iter().copied().cloned().collect();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+        verifiers
+            .map(|it| it.expect("loaded").verify_client_cert(chain[0], &intermediates, now).is_ok())
+    }
+
+    fn with(
+        mut params: CertificateParams,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> CertificateParams {
+        change(&mut params);
+        params
+    }
+
+    fn user(name: &str) -> CertificateParams {
+        with(marked_as_ca(name), |it| it.is_ca = IsCa::ExplicitNoCa)
+    }
+
+    fn signed(
+        params: CertificateParams,
+        signer: &CertifiedIssuer<'static, KeyPair>,
+    ) -> CertifiedIssuer<'static, KeyPair> {
+        CertifiedIssuer::signed_by(params, KeyPair::generate().expect("a key"), signer)
+            .expect("signed")
+    }
+
+    #[test]
+    fn only_a_valid_ca_in_the_file_vouches_for_others() {
+        let ca = || marked_as_ca("ca");
+        let year = |year| rcgen::date_time_ymd(year, 1, 1);
+        let only = |usage| with(ca(), |it| it.extended_key_usages = vec![usage]);
+        let signs_data = vec![KeyUsagePurpose::DigitalSignature];
+        let cases = [
+            ("a CA", ca(), true),
+            ("a CA for clients", only(ExtendedKeyUsagePurpose::ClientAuth), true),
+            ("a CA for anything", only(ExtendedKeyUsagePurpose::Any), true),
+            ("a CA for servers", only(ExtendedKeyUsagePurpose::ServerAuth), false),
+            ("CA:FALSE", user("ca"), false),
+            ("no basic constraints", with(ca(), |it| it.is_ca = IsCa::NoCa), false),
+            ("no keyCertSign", with(ca(), |it| it.key_usages = signs_data), false),
+            ("expired", with(ca(), |it| it.not_after = year(2020)), false),
+            ("not valid yet", with(ca(), |it| it.not_before = year(2100)), false),
+        ];
+        let other = authority(marked_as_ca("other")).pem();
+        for (case, params, vouches) in cases {
+            let issuer = authority(params);
+            let file = format!("{other}{}", issuer.pem());
+            let root = signed(user("root"), &issuer);
+            assert_eq!(accepted_client(&[root.der()], &file), [vouches; 2], "{case}");
+            let marked = signed(marked_as_ca("root"), &issuer);
+            assert_eq!(accepted_client(&[marked.der()], &file), [vouches, false], "{case}");
+        }
+        let early = authority(with(ca(), |it| it.not_before = year(1960)));
+        assert_eq!(accepted_client(&[signed(user("ann"), &early).der()], &early.pem()), [true; 2]);
+        let expired = authority(with(ca(), |it| it.not_after = year(2020)));
+        assert_eq!(accepted(&user("member"), &expired, &expired), [false, false]);
+    }
+
+    #[test]
+    fn a_certificate_in_the_file_vouches_for_itself_within_its_usage() {
+        let ann = authority(user("ann"));
+        assert_eq!(accepted_client(&[ann.der()], &ann.pem()), [true, true]);
+        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        let server = authority(with(user("root"), |it| it.extended_key_usages = usages));
+        assert_eq!(accepted_client(&[server.der()], &server.pem()), [false, false]);
+    }
+
+    #[test]
+    fn a_renewed_ca_vouches_beside_its_expired_certificate() {
+        let key = KeyPair::generate().expect("a key");
+        let not_after = rcgen::date_time_ymd(2020, 1, 1);
+        let expired = with(marked_as_ca("ca"), |it| it.not_after = not_after);
+        let expired = expired.self_signed(&key).expect("signed").pem();
+        let renewed = CertifiedIssuer::self_signed(marked_as_ca("ca"), key).expect("signed");
+        let ann = signed(user("ann"), &renewed);
+        assert_eq!(accepted_client(&[ann.der()], &(expired + &renewed.pem())), [true, true]);
+    }
+
+    #[test]
+    fn an_intermediate_ca_needs_the_path_length_and_the_key_usage() {
+        let signs_data = vec![KeyUsagePurpose::DigitalSignature];
+        for (path_length, key_usages, vouches) in
+            [(1, Vec::new(), true), (0, Vec::new(), false), (1, signs_data, false)]
+        {
+            let is_ca = IsCa::Ca(rcgen::BasicConstraints::Constrained(path_length));
+            let root = authority(with(marked_as_ca("ca"), |it| it.is_ca = is_ca));
+            let middle =
+                signed(with(marked_as_ca("middle"), |it| it.key_usages = key_usages), &root);
+            let ann = signed(user("ann"), &middle);
+            let chain = [ann.der(), middle.der(), root.der()];
+            assert_eq!(accepted_client(&chain, &root.pem()), [vouches; 2]);
+        }
     }
 
     #[test]

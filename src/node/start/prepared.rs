@@ -65,7 +65,7 @@ impl Prepared {
         if !is_initialized(&config.data_dir) && config.contacts().is_empty() {
             backups::check_backups(&config)?;
         }
-        Box::pin(shared_key::obtain(&config, certificates.to_peers.as_ref())).await?;
+        Box::pin(shared_key::obtain(&config, &certificates)).await?;
         let cluster_key = keys::load(&config)?;
         if let Err(risk) = backups::check_backups(&config) {
             tracing::warn!("{risk}");

@@ -224,6 +224,31 @@ impl Running {
         cluster_key.as_ref().filter(|key| key.is_shared() && config.shares_key())
     }
 
+    /// Returns a function that lists the peer addresses of the other members. Until the node has
+    /// data, those are the ones that it was invited with, or that its flags name.
+    #[cfg(feature = "etcd")]
+    fn other_members(&self) -> impl Fn() -> Vec<String> + Send + Sync + use<> {
+        use crate::storage::repair::PeerBook;
+
+        let Prepared { config, initial_members, .. } = &self.prepared;
+        let mut at_start = PeerBook::read(&config.data_dir).unwrap_or_default();
+        if at_start.is_empty() {
+            let initial = initial_members.members().into_iter();
+            at_start.extend(initial.map(|(id, member)| (id, member.peer_addr)));
+        }
+        let members = self.actors.handles.members.clone();
+        let own_id = self.identity.node_id;
+        move || {
+            let listed = members.list().into_iter().map(|member| (member.id, member.peer_addr));
+            let mut addresses = std::collections::BTreeMap::from_iter(listed);
+            if addresses.is_empty() {
+                addresses.clone_from(&at_start);
+            }
+            addresses.remove(&own_id);
+            addresses.into_values().collect()
+        }
+    }
+
     #[cfg(feature = "etcd")]
     fn shared_port(
         &self,
@@ -233,7 +258,9 @@ impl Running {
         use crate::rpc::peer::key_exchange::KeyOffer;
         use crate::rpc::peer::takeover::ReportExchange;
 
-        let trusts_network = self.prepared.config.etcd_mode.as_ref()?.trusts_network;
+        let mode = self.prepared.config.etcd_mode.as_ref()?;
+        let trusts_network = mode.trusts_network;
+        let members = self.prepared.certificates.member_check(mode, self.other_members());
         let api = api.clone();
         let changeover =
             crate::storage::directory::takeover::changeover(&self.prepared.config.data_dir);
@@ -254,7 +281,8 @@ impl Running {
                     &self.storage.state,
                 ),
             ),
-            key: KeyOffer { key: self.shared_key().cloned(), trusts_network },
+            key: KeyOffer { key: self.shared_key().cloned(), trusts_network, members },
+            audit: self.audit.clone(),
             http: Box::new(move |first, rest| {
                 Box::pin(api.clone().serve_peer_route(first, rest, has_served()))
             }),

@@ -135,9 +135,8 @@ impl Forecast {
             Ok(own) => self.compare(&own, &mut findings).await,
             Err(error) => findings.problems.push(error.to_string()),
         }
-        findings
-            .unserved
-            .extend(self.router.search(upstreams, &Routes::default()).await.failures());
+        let router = self.router.clone().with_users_of(etcd, &self.config);
+        findings.unserved.extend(router.search(upstreams, &Routes::default()).await.failures());
         findings
     }
 

@@ -71,7 +71,7 @@ use crate::etcd::database::convert::{ConvertError, Converted};
 use crate::etcd::database::read::MemberDirectory;
 use crate::failpoint::crash_point;
 use crate::net::{Listener, ListenerHandle};
-use crate::rpc::peer::takeover::ReportExchange;
+use crate::rpc::peer::takeover::{ReportExchange, Responder};
 use crate::runtime::{Tasks, blocking, start_blocking};
 use crate::storage::detached::finish_takeover;
 use crate::storage::directory::takeover::{Takeover, begin_without_files, is_unused};
@@ -79,6 +79,7 @@ use crate::storage::environment::disk_space;
 use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError, durable_file};
 use crate::sync::Mutex;
+use crate::telemetry::LogLimit;
 use crate::types::takeover::{ElectionStep, Invitation, Rank, Report};
 use crate::types::{ClusterId, LogId, NodeId};
 
@@ -124,10 +125,15 @@ pub(super) async fn run(
     let participant = Arc::new(OnceLock::<Arc<Participant>>::new());
     let opened = Arc::clone(&participant);
     let respond = move |query| participant::reply(opened.get().map(Arc::as_ref), query);
-    let exchange =
-        ReportExchange::new(Some(&key), mode.trusts_network).with_responder(Arc::new(respond));
-    let listeners = Listeners::bind(config, certificates, tasks).await?;
     let status = watch::Sender::new(Status::new(Routes::default()));
+    let known = status.subscribe();
+    let listed = move || known.borrow().peers.keys().cloned().collect();
+    let exchange = ReportExchange::new(Some(&key), mode.trusts_network).with_responder(Responder {
+        reply: Box::new(respond),
+        members: certificates.member_check(mode, listed),
+        refusal_logged: LogLimit::default(),
+    });
+    let listeners = Listeners::bind(config, certificates, tasks).await?;
     let member = Member {
         config,
         directory: Arc::new(directory),
@@ -210,7 +216,7 @@ impl Member<'_> {
             Err(error) => return self.join_without_files(survey, error.into()).await,
         };
         let etcd = Arc::clone(&replica.etcd);
-        let router = &Router::new(config)?;
+        let router = &Router::new(config)?.with_users_of(&etcd, config);
         self.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
         tokio::select! {
             outcome = Box::pin(self.decide(survey, router, replica, step)) => outcome,

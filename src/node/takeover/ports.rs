@@ -45,7 +45,7 @@ impl Protocol for Port {
                     let report = async {
                         stream.read_u8().await.ok().filter(|first| *first == REQUEST[0])?;
                         let report = self.status.borrow().own.clone();
-                        exchange.serve(&mut stream, &report).await.ok()
+                        exchange.serve(&mut stream, remote, &report).await.ok()
                     };
                     timeout_at(setup_deadline, report).await.ok()?
                 }

@@ -8,7 +8,8 @@
 //! - A route is reported only after etcd has served a request on it.
 //! - What a client has encrypted is never sent in clear text, or to a server that is not verified.
 //! - This member's certificate stands in for a client's only while etcd's authentication is
-//!   disabled, because etcd would otherwise give the client the rights of that certificate.
+//!   disabled, because etcd would otherwise give the client the rights of that certificate. It
+//!   never does if it names root or a user in etcd's data, because `auth enable` is noticed late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,11 +20,12 @@ use tokio::time::Instant;
 
 use super::queries::{self, QUERY_TIMEOUT, QueryError, connect};
 use crate::config::{NodeConfig, TlsSection};
-use crate::etcd::database::read::Member;
+use crate::etcd::database::read::{Accounts, Member, MemberDirectory};
 use crate::net::tls::{EtcdPeerFiles, IdentityFiles, TlsServer, is_for_host_of, system_ca};
 use crate::net::{Stream, TlsClient};
 use crate::node::StartError;
 use crate::node::tls::Certificates;
+use crate::types::access::ROOT;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::tls_policy::TlsPolicy;
 
@@ -36,6 +38,10 @@ pub(super) enum NoRoute {
     Unverified { address: String },
     #[error("authentication is enabled, so this member's certificate must not stand in for theirs")]
     AuthEnabled,
+    #[error(
+        "this member's certificate names the user {name:?}, so it must not stand in for theirs"
+    )]
+    NamesUser { name: String },
     #[error(transparent)]
     Query(Arc<QueryError>),
 }
@@ -81,8 +87,11 @@ struct Dialer {
     tls: TlsClient,
     verifies: bool,
     has_certificate: bool,
+    /// The common name of that certificate.
+    name: Option<String>,
 }
 
+#[derive(Clone)]
 pub(super) struct Router {
     clients: BTreeSet<Clients>,
     /// etcd's flags do not say how to be its client, so these are the combinations of their files.
@@ -92,6 +101,8 @@ pub(super) struct Router {
     names: Vec<String>,
     /// etcd applies `--host-whitelist` only to connections without TLS.
     may_add_tls: bool,
+    /// The common names that etcd would take for a user after `auth enable`.
+    users: BTreeSet<String>,
 }
 
 impl From<QueryError> for NoRoute {
@@ -102,7 +113,8 @@ impl From<QueryError> for NoRoute {
 
 impl Clients {
     pub(super) fn at(config: &NodeConfig, port: u16, has_tls: bool) -> Self {
-        let is_http = config.etcd_mode.iter().any(|mode| mode.http_ports.contains(&port));
+        let mut for_http = config.etcd_mode.iter().flat_map(|mode| &mode.http_addresses);
+        let is_http = for_http.any(|address| address.port() == port);
         Self { http_port: is_http.then_some(port), has_tls }
     }
 }
@@ -191,7 +203,17 @@ impl Router {
             server: server.map(|it| it.with_protocols(&["h2", "http/1.1"])),
             names: urls.filter_map(|url| client_address(url, peer_addr)).collect(),
             may_add_tls: mode.hosts.is_empty(),
+            users: BTreeSet::new(),
         })
+    }
+
+    /// Returns a router that lends no certificate which names root or one of etcd's users.
+    pub(super) fn with_users_of(self, etcd: &MemberDirectory, config: &NodeConfig) -> Self {
+        if !config.etcd_mode.iter().any(|mode| mode.trusts_certificates) {
+            return self;
+        }
+        let users = Accounts::of(&etcd.backend.auth).users.into_keys();
+        Self { users: users.chain([ROOT.to_owned()]).collect(), ..self }
     }
 
     /// Tries a request for each kind of client. A route that still works is kept.
@@ -273,6 +295,12 @@ impl Router {
         {
             return Err(NoRoute::AuthEnabled);
         }
+        if let Some(name) = route.dialer.as_ref().and_then(|dialer| dialer.name.clone())
+            && route.lends_certificate()
+            && self.users.contains(&name)
+        {
+            return Err(NoRoute::NamesUser { name });
+        }
         Ok(route)
     }
 }
@@ -304,9 +332,10 @@ fn dialers(
             let verifies = ca.is_some();
             let has_certificate = identity.is_some();
             let identity = identity.map(|(certificate, key)| IdentityFiles { certificate, key });
+            let name = identity.as_ref().and_then(IdentityFiles::common_name);
             let files = EtcdPeerFiles { ca: ca.clone(), identity, policy: TlsPolicy::default() };
             let tls = TlsClient::for_etcd_peers(files, None);
-            dialers.extend(tls.map(|tls| Dialer { tls, verifies, has_certificate }));
+            dialers.extend(tls.map(|tls| Dialer { tls, verifies, has_certificate, name }));
         }
     }
     dialers
@@ -332,7 +361,7 @@ mod tests {
         Route {
             address: "b:2379".to_owned(),
             upstream: Upstream { address: "b:2379".to_owned(), has_tls: true },
-            dialer: Some(Dialer { tls, verifies: true, has_certificate: true }),
+            dialer: Some(Dialer { tls, verifies: true, has_certificate: true, name: None }),
             is_direct,
             server: None,
         }

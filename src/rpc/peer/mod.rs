@@ -13,6 +13,9 @@ mod incarnations;
 pub mod key_exchange;
 mod lane_link;
 mod liveness;
+mod member_check;
+#[cfg(test)]
+mod member_check_tests;
 mod messages;
 mod round_trip;
 mod seed;
@@ -22,6 +25,7 @@ pub use calls::{PeerCallError, PeerConnection};
 pub use connections::{AddressBook, PeerConnections};
 pub use dialer::{NoPeerObserver, Occupant, PeerDialer, PeerObserver};
 pub use incarnations::{Caller, Incarnations};
+pub use member_check::MemberCheck;
 pub use messages::{
     AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
     HashReport, Peer, PeerClient, PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk,

@@ -12,21 +12,28 @@
 //!
 //! Members authenticate each other as they will after the takeover: by the cluster key file if
 //! there is one, and otherwise by a certificate or `ETCD_TRUST_NETWORK`.
+//!
+//! Any certificate of the peer CA gets reports and hashes, as it does from etcd. Only a member gets
+//! the log, after a challenge if necessary (see `member_check`).
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::member_check::{MemberCheck, prove};
 use crate::auth::ClusterKey;
 use crate::entropy;
+use crate::net::tls::common_name;
 use crate::net::{Stream, TlsClient};
 use crate::rpc::transport::{ConnectError, open};
 use crate::runtime::blocking;
+use crate::telemetry::LogLimit;
 use crate::types::takeover::{Answer, Query, Report};
 
 pub const REQUEST: [u8; 8] = *b"\x95CHFTKO\n";
@@ -44,11 +51,18 @@ pub struct ReportExchange {
     /// Zeros without a cluster key file.
     key: [u8; 32],
     needs_certificate: bool,
-    responder: Option<Responder>,
+    responder: Option<Arc<Responder>>,
 }
 
-/// Answers a query, or says why not. It may block.
-pub type Responder = Arc<dyn Fn(Query) -> Reply + Send + Sync>;
+/// A member that takes part in the election, and so answers queries.
+pub struct Responder {
+    /// Answers a query, or says why not. It may block.
+    pub reply: Box<dyn Fn(Query) -> Reply + Send + Sync>,
+    /// Decides who gets the log.
+    pub members: MemberCheck,
+    /// Limits the warnings about callers that are not members.
+    pub refusal_logged: LogLimit,
+}
 
 /// The response to a query, as it is sent.
 #[derive(Serialize, Deserialize)]
@@ -58,6 +72,8 @@ pub enum Reply {
     Declined {
         reason: String,
     },
+    /// A challenge follows, and then the real reply.
+    Challenge,
 }
 
 /// Why a member gave no report or answer.
@@ -96,11 +112,16 @@ impl ReportExchange {
 
     /// Makes [`serve`](Self::serve) answer queries too.
     pub fn with_responder(self, responder: Responder) -> Self {
-        Self { responder: Some(responder), ..self }
+        Self { responder: Some(Arc::new(responder)), ..self }
     }
 
     /// Responds to a request whose first byte has been read.
-    pub async fn serve(&self, stream: &mut Stream, report: &Report) -> io::Result<()> {
+    pub async fn serve(
+        &self,
+        stream: &mut Stream,
+        remote: SocketAddr,
+        report: &Report,
+    ) -> io::Result<()> {
         let mut request = [REQUEST[0]; 40];
         let mut mac = [0; 32];
         stream.read_exact(&mut request[1..]).await?;
@@ -110,10 +131,7 @@ impl ReportExchange {
             && is_trusted
             && kind == QUERY
         {
-            let query = self.receive(stream, &QUERY_FRAME, nonce).await?;
-            let answer = blocking(move || responder(query)).await;
-            stream.write_all(&self.seal(&ANSWER_FRAME, nonce, &answer)?).await?;
-            return stream.flush().await;
+            return Box::pin(self.serve_query(stream, remote, nonce, responder)).await;
         }
         stream.read_exact(&mut mac).await?;
         if !(is_trusted && kind == REQUEST && self.mac(nonce, &[]) == mac) {
@@ -122,6 +140,49 @@ impl ReportExchange {
         let body = report.encode();
         let length = u16::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
         stream.write_all(&[&length[..], &body, self.mac(nonce, &body).as_bytes()].concat()).await?;
+        stream.flush().await
+    }
+
+    async fn serve_query(
+        &self,
+        stream: &mut Stream,
+        remote: SocketAddr,
+        nonce: &[u8],
+        responder: Arc<Responder>,
+    ) -> io::Result<()> {
+        let query: Query = self.receive(stream, &QUERY_FRAME, nonce).await?;
+        if !query.reads_log() {
+            return self.send_reply(stream, nonce, responder, query).await;
+        }
+        let certificate = stream.peer_certificate().and_then(common_name).unwrap_or_default();
+        let log_sending =
+            || tracing::info!(%remote, ?certificate, "takeover: a member reads etcd's log");
+        if !self.needs_certificate || responder.members.is_member(stream) {
+            log_sending();
+            return self.send_reply(stream, nonce, responder, query).await;
+        }
+        stream.write_all(&self.seal(&ANSWER_FRAME, nonce, &Reply::Challenge)?).await?;
+        let mut session = responder.members.challenge(stream).await.inspect_err(|error| {
+            if responder.refusal_logged.allows() {
+                tracing::warn!(
+                    %remote, ?certificate, %error,
+                    "takeover: refused etcd's log to a caller that is not a member"
+                );
+            }
+        })?;
+        log_sending();
+        self.send_reply(&mut session, nonce, responder, query).await
+    }
+
+    async fn send_reply(
+        &self,
+        stream: &mut (impl AsyncWrite + Unpin),
+        nonce: &[u8],
+        responder: Arc<Responder>,
+        query: Query,
+    ) -> io::Result<()> {
+        let reply = blocking(move || (responder.reply)(query)).await;
+        stream.write_all(&self.seal(&ANSWER_FRAME, nonce, &reply)?).await?;
         stream.flush().await
     }
 
@@ -160,12 +221,19 @@ impl ReportExchange {
             let frame = self.seal(&QUERY_FRAME, &nonce, &query)?;
             stream.write_all(&[&QUERY[..], &nonce, &frame].concat()).await?;
             stream.flush().await?;
-            self.receive::<Reply>(&mut stream, &ANSWER_FRAME, &nonce).await
+            let reply: Reply = self.receive(&mut stream, &ANSWER_FRAME, &nonce).await?;
+            if !matches!(reply, Reply::Challenge) {
+                return Ok(reply);
+            }
+            let listener = self.responder.as_ref().and_then(|it| it.members.peers.as_ref());
+            let mut session = prove(&mut stream, listener).await?;
+            self.receive(&mut session, &ANSWER_FRAME, &nonce).await
         };
-        let answer = timeout(QUERY_TIMEOUT, asked).await;
+        let answer = timeout(QUERY_TIMEOUT, Box::pin(asked)).await;
         match answer.map_err(|_| ExchangeError::Silent { address: address.to_owned() })?? {
             Reply::Answered(answer) => Ok(answer),
             Reply::Declined { reason } => Err(ExchangeError::Declined { reason }),
+            Reply::Challenge => Err(malformed().into()),
         }
     }
 
@@ -177,7 +245,7 @@ impl ReportExchange {
 
     async fn receive<T: DeserializeOwned>(
         &self,
-        stream: &mut Stream,
+        stream: &mut (impl AsyncRead + Unpin),
         frame: &Frame,
         nonce: &[u8],
     ) -> io::Result<T> {

@@ -10,10 +10,12 @@ use tokio::time::timeout_at;
 use super::listener::RpcProtocol;
 use super::service::Acceptor;
 use crate::net::listener::{Connection, PlainConnection, Protocol, SetupError};
+use crate::net::tls::common_name;
 use crate::net::{Listener, ListenerHandle};
 use crate::rpc::peer::key_exchange::{self, KeyOffer};
 use crate::rpc::peer::takeover::{self, ReportExchange};
 use crate::rpc::transport::{Greeting, HandshakeError};
+use crate::service::{AuditCaller, AuditLog, AuditRecord, Decision};
 use crate::telemetry::LogLimit;
 use crate::types::takeover::Report;
 
@@ -23,10 +25,45 @@ pub struct SharedPort<C> {
     pub clients: RpcProtocol<C>,
     /// The cluster key, for new members.
     pub key: KeyOffer,
+    /// Records each request for that key.
+    pub audit: AuditLog,
     /// The takeover reports, for the members of an etcd cluster that was taken over.
     pub takeover: (ReportExchange, Box<dyn Fn() -> Report + Send + Sync>),
     /// Serves HTTP on a connection whose first byte has been read.
     pub http: Box<dyn Fn(u8, Connection) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+impl<C> SharedPort<C> {
+    /// Serves and audits a request for the cluster key, whose first byte has been read.
+    async fn serve_key(&self, connection: &mut Connection) {
+        let Connection { stream, remote, setup_deadline, .. } = connection;
+        let name = stream.peer_certificate().and_then(common_name).unwrap_or_default();
+        let caller = AuditCaller { access_key_id: name, user: String::new(), peer: Some(*remote) };
+        let caller = Arc::new(caller);
+        let record = |decision, outcome| {
+            self.audit.record(AuditRecord {
+                caller: Arc::clone(&caller),
+                request_id: None,
+                action: "cluster_key_send",
+                target: String::new(),
+                decision,
+                outcome,
+                revision: 0,
+            });
+        };
+        let mut is_sent = false;
+        let served = self.key.serve(stream, || {
+            is_sent = true;
+            tracing::info!(%remote, "sending the cluster key to a new member");
+            record(Decision::Allowed, "ok");
+        });
+        if let Ok(Err(error)) = timeout_at(*setup_deadline, served).await {
+            tracing::debug!(%remote, %error, "a request for the cluster key failed");
+        }
+        if !is_sent {
+            record(Decision::Refused("not_a_member"), "");
+        }
+    }
 }
 
 /// Serves peers on `listener`, along with the protocols in `shared`.
@@ -57,15 +94,12 @@ impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
         let read = match timeout_at(*setup_deadline, stream.read_u8()).await {
             Ok(Ok(first @ b'A'..=b'Z')) => return (shared.http)(first, connection).await,
             Ok(Ok(first)) if first == key_exchange::REQUEST[0] => {
-                match timeout_at(*setup_deadline, shared.key.serve(stream, *remote)).await {
-                    Ok(Ok(())) => return,
-                    Ok(Err(error)) => Ok(Err(error)),
-                    Err(elapsed) => Err(elapsed),
-                }
+                return Box::pin(shared.serve_key(&mut connection)).await;
             }
             Ok(Ok(first)) if first == takeover::REQUEST[0] => {
                 let (exchange, report) = &shared.takeover;
-                match timeout_at(*setup_deadline, exchange.serve(stream, &report())).await {
+                match timeout_at(*setup_deadline, exchange.serve(stream, *remote, &report())).await
+                {
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => Ok(Err(error.into())),
                     Err(elapsed) => Err(elapsed),

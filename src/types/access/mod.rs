@@ -141,11 +141,28 @@ pub struct Password {
     /// The owner.
     pub user: String,
     /// A random number that distinguishes it from every other password. The encryption
-    /// authenticates it.
+    /// authenticates it. A token is valid for one version, and `auth disable` raises the lowest 16
+    /// bits, the *generation*.
     pub version: u64,
     /// The slow hash of the password, encrypted under the cluster's master key. Opaque to this
     /// module.
     pub sealed_hash: Bytes,
+}
+
+impl Password {
+    const GENERATION_MASK: u64 = 0xffff;
+
+    /// Returns whether `version` is of this password, in any generation.
+    pub(crate) fn has_version(&self, version: u64) -> bool {
+        (self.version ^ version) & !Self::GENERATION_MASK == 0
+    }
+
+    /// Returns the version of this password's next generation.
+    #[cfg(feature = "server")]
+    pub(crate) fn next_generation(&self) -> u64 {
+        let generation = self.version.wrapping_add(1) & Self::GENERATION_MASK;
+        self.version & !Self::GENERATION_MASK | generation
+    }
 }
 
 /// The principal of commands that nodes propose themselves. No user can have this name.

@@ -71,7 +71,7 @@ impl AccessTables {
             AccessEdit::SetAuthEnabled(is_enabled) => !is_enabled,
             // A password keeps its version when it is encrypted with another key.
             AccessEdit::SetPassword(new) => {
-                self.passwords.get(&new.user).is_none_or(|old| old.version != new.version)
+                self.passwords.get(&new.user).is_none_or(|old| !old.has_version(new.version))
             }
             AccessEdit::SetUser(_)
             | AccessEdit::RemoveUser(_)

@@ -107,6 +107,16 @@ pub enum Query {
     Confirmation,
 }
 
+impl Query {
+    /// Returns whether the answer reveals entries of etcd's log, or what they have written.
+    pub fn reads_log(self) -> bool {
+        match self {
+            Self::Log { .. } | Self::Requests { .. } => true,
+            Self::State | Self::Extent { .. } | Self::Hash(_) | Self::Confirmation => false,
+        }
+    }
+}
+
 /// The answer to the [`Query`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
