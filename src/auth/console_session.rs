@@ -28,16 +28,15 @@ pub struct ConsoleSession {
 }
 
 impl ConsoleSession {
-    /// Parses an ID. Returns `None` for any other spelling than that of [`Display`](fmt::Display).
+    /// Parses an ID. Its secret and its sign-out do not depend on how its numbers are spelled.
     pub fn parse(id: &str) -> Option<Self> {
         let (rest, nonce) = id.rsplit_once('.')?;
         let (access_key_id, ends_seconds) = rest.rsplit_once('.')?;
-        let session = Self {
+        Some(Self {
             access_key_id: access_key_id.to_owned(),
             ends_seconds: ends_seconds.parse().ok()?,
             nonce: nonce.parse().ok()?,
-        };
-        (session.to_string() == id).then_some(session)
+        })
     }
 
     /// Derives the session's secret from that of its access key.
@@ -59,10 +58,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_has_one_spelling() {
+    fn an_id_has_an_access_key_an_end_and_a_nonce() {
         let session = ConsoleSession { access_key_id: "CF1".into(), ends_seconds: 9, nonce: 7 };
         assert_eq!(ConsoleSession::parse("CF1.9.7"), Some(session));
-        for id in ["CF1", "CF1.9", "CF1.09.7", "CF1.+9.7", "CF1.9.", "CF1.9.x", "CF1.-9.7"] {
+        for id in ["CF1", "CF1.9", "CF1.9.", "CF1.9.x", "CF1.-9.7"] {
             assert_eq!(ConsoleSession::parse(id), None, "{id}");
         }
     }
