@@ -21,10 +21,12 @@ use super::load::Subject;
 use super::session::Session;
 use crate::access::Action;
 use crate::machine::StateView as _;
+use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::{
     AccessRequest, AccessResponse, ClientId, ClusterRequest, ClusterResponse, LogOperation, Member,
-    NodeError, Operation, OperationError, RequestId, SignedRequest, StoreRegistry, TxnRequest,
+    NodeError, Operation, OperationError, OperationResponse, RequestId, SignedRequest,
+    StoreRegistry, TxnRequest,
 };
 
 /// Stands in for the ID of a request that is only inspected.
@@ -122,23 +124,20 @@ impl Session {
         let Some(signed) = signed.filter(|_| action.is_mutation()) else { return Ok(()) };
         self.refuse_recorded(signed, deadline).await?;
         let nothing = Operation::Txn(TxnRequest::default());
-        let error = match Box::pin(self.write_standalone(Some(signed), nothing, deadline)).await {
+        match Box::pin(self.write_standalone(Some(signed), nothing, deadline)).await {
             Ok(written) if written.replayed => return Err(replayed()),
-            Ok(written) => written.outcome.err().map(NodeError::from),
+            Ok(written) if written.outcome.is_ok() => return Ok(()),
             Err(error) if error.is_retryable() || error.may_have_applied() => return Err(error),
-            Err(error) => Some(error),
-        };
-        // A store that refuses writes must remain open to its administrator.
-        if let Some(error) = error
-            && self.may(action)
-        {
-            tracing::warn!(
-                %error,
-                "cannot record the signature of a change; the request can be replayed for a few \
-                 minutes"
-            );
+            Ok(_) | Err(_) => {}
         }
-        Ok(())
+        // A store that refuses writes must remain open to its administrator.
+        self.check_permission(action)?;
+        let write = record_signature(signed);
+        match Box::pin(self.backend.raft.propose(&write, deadline)).await? {
+            // The refusal of the user's own write may have recorded the signature just now.
+            OperationResponse::AlreadyApplied(first) if first.is_ok() => Err(replayed()),
+            _ => Ok(()),
+        }
     }
 
     async fn refuse_recorded(
@@ -164,6 +163,13 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Returns a write that only records a signature, in the cluster's name. It is also applied in
+/// read-only mode, during an import and on a full store.
+pub(super) fn record_signature(signed: SignedRequest) -> ForwardedWrite {
+    let nothing = Operation::RenewLeases { ids: Vec::new() };
+    ForwardedWrite { request_id: Some(signed.into()), ..ForwardedWrite::of_cluster(nothing) }
 }
 
 fn replayed() -> NodeError {

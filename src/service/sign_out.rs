@@ -14,6 +14,7 @@
 
 use std::time::Duration;
 
+use super::administration::record_signature;
 use super::attempts::Attempts;
 use super::audit::change::Audited;
 use super::load::Subject;
@@ -23,10 +24,9 @@ use crate::auth::console_session::ConsoleSession;
 use crate::auth::verify::SKEW_SECONDS_MAX;
 use crate::clock;
 use crate::machine::StateView as _;
-use crate::rpc::peer::ForwardedWrite;
 use crate::sha256::sha256;
 use crate::types::limits::SIGNATURE_WINDOW_MS_MAX;
-use crate::types::{AccessRequest, NodeError, Operation, SignedRequest};
+use crate::types::{AccessRequest, NodeError, SignedRequest};
 
 /// The longest session, which is that of a read-only link: a week, by a clock that may be ahead.
 const SESSION_SECONDS_MAX: u64 = 7 * 86_400 + SKEW_SECONDS_MAX;
@@ -56,12 +56,7 @@ impl FrontEnd {
         within: Duration,
     ) -> Result<(), NodeError> {
         let session = self.session(caller);
-        // This changes nothing, and is also applied in read-only mode and on a full store.
-        let nothing = Operation::RenewLeases { ids: Vec::new() };
-        let write = ForwardedWrite {
-            request_id: Some(record_of(ended).into()),
-            ..ForwardedWrite::of_cluster(nothing)
-        };
+        let write = record_signature(record_of(ended));
         let attempts =
             Attempts { session: &session, request_ids: &self.request_ids, within, resends: false };
         let work = async |deadline| {

@@ -185,3 +185,15 @@ fn revision_of(response: &Response) -> String {
     let response: serde_json::Value = serde_json::from_str(response.text()).expect("JSON");
     response["header"]["revision"].as_str().expect("a revision").to_owned()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn an_administrative_change_is_applied_once_in_read_only_mode() {
+    let server = Server::start().await;
+    let client = server.node.client().await.expect("connected");
+    client.cluster().set_read_only(true).await.expect("root may");
+    let create =
+        server.signed("POST", "/v1/access-keys", r#"{"user":"root","ends_in_seconds":900}"#);
+    server.send(&create).await.expect_ok();
+    assert_eq!(server.send(&create).await.refusal(), (409, "Refused".to_owned()));
+    server.node.shutdown().await;
+}
