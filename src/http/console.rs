@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use serde::Serialize;
 
 use crate::auth::hex;
+use crate::service::Deployment;
 use crate::sha256::sha256;
 
 /// The page's content security policy.
@@ -51,7 +52,7 @@ static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
     ]
 });
 
-/// The parameters that the console needs to sign requests.
+/// The parameters that the console needs to sign requests, and to size them.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct ClusterJson {
     pub(super) cluster_name: String,
@@ -59,6 +60,16 @@ pub(super) struct ClusterJson {
     /// The host to sign, when the page came through a forwarded port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) authority: Option<String>,
+    pub(super) deployment: Deployment,
+    pub(super) limits: LimitsJson,
+}
+
+/// What one request may contain.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct LimitsJson {
+    pub(super) key_bytes: usize,
+    pub(super) request_bytes: usize,
+    pub(super) txn_operations: usize,
 }
 
 /// Returns whether a path belongs to the console.
@@ -80,7 +91,7 @@ pub(super) fn serve(
         return Some(Redirect::permanent("/ui/").into_response());
     }
     let mut response = if path == CLUSTER {
-        // Serializing strings and a flag cannot fail.
+        // Serializing strings, numbers and flags cannot fail.
         let text = serde_json::to_vec(&cluster).unwrap_or_default();
         ([(header::CONTENT_TYPE, "application/json")], text).into_response()
     } else {

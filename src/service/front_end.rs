@@ -10,17 +10,20 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::admission::{Admission, ConnectionAdmission};
 use super::attempts::Attempts;
-use super::audit::{AuditKind, AuditLines, AuditQuery};
+use super::audit::{AuditCursor, AuditLines, AuditQuery};
+use super::audit_search::AuditPage;
 use super::backend::Backend;
 use super::caller::Caller;
 use super::faults::EndsOn;
 use super::health::Condition;
 use super::load::{Meter, Subject};
+use super::locks::LockPage;
 use super::observer::{CallerRefused, RefusedRequest, RequestLog, RequestObserver};
 use super::reads::ReadPermits;
 use super::reads::ReadRange;
@@ -42,6 +45,7 @@ use crate::rpc::message::Method;
 use crate::rpc::sizes::WireSize;
 use crate::runtime::Tasks;
 use crate::storage::state::HistoryPin;
+use crate::types::audit::{AuditKind, AuditSearch};
 use crate::types::conditions::Conditions;
 use crate::types::load::{LoadRequest, MemberReport};
 use crate::types::{
@@ -191,6 +195,12 @@ session_calls! {
     /// Reads lines of this node's audit log.
     audit(query: AuditQuery, kind: AuditKind, lines_max: usize) -> AuditLines, audit, Subject::other(0),
         |session, _| session.audit_lines(query, kind, lines_max).await;
+    /// Runs one step of a search of the members' audit logs.
+    search_audit(search: AuditSearch, cursor: Option<AuditCursor>) -> AuditPage, audit, Subject::other(0),
+        |session, deadline| Box::pin(session.search_audit(search, cursor, deadline)).await;
+    /// Lists the locks and elections whose names follow `after`.
+    locks(after: Option<Bytes>, limit: usize) -> LockPage, lease, Subject::other(0),
+        |session, deadline| session.locks(after, limit, deadline).await;
     /// Opens a snapshot that contains everything acknowledged until now.
     snapshot_open(request: SnapshotOpenRequest) -> SnapshotOpened, snapshot, Subject::other(0),
         |session, deadline| session.snapshot_open(request, deadline).await;
@@ -225,6 +235,11 @@ impl FrontEnd {
             calls,
             request_ids: RequestIdPool::default(),
         }
+    }
+
+    /// Returns what its requests may contain.
+    pub fn rules(&self) -> RequestRules {
+        self.rules
     }
 
     /// Sets how large requests may be.

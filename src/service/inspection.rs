@@ -1,14 +1,12 @@
-//! Diagnostic calls: node status, request rates and the audit log.
+//! Diagnostic calls: node status and request rates.
 
 use tokio::time::Instant;
 
-use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::session::Session;
 use crate::access::Action;
 use crate::actors::NodeReport;
 use crate::machine::times::TimeError;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
-use crate::runtime::blocking;
 use crate::types::ActorHealth;
 use crate::types::archive::{NotArchived, Point};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
@@ -17,12 +15,6 @@ use crate::types::{NodeError, NodeId, RateSample, Refusal};
 impl WireSize for Vec<NodeReport> {
     fn wire_bytes(&self) -> usize {
         self.len() * MESSAGE_BYTES
-    }
-}
-
-impl WireSize for AuditLines {
-    fn wire_bytes(&self) -> usize {
-        self.lines.iter().map(String::len).sum()
     }
 }
 
@@ -133,27 +125,5 @@ impl Session {
         }
         self.permit(None, Action::Status)?;
         self.backend.members.rates_of(node_id).await
-    }
-
-    /// Reads up to `lines_max` lines of one of this node's audit logs.
-    pub async fn audit_lines(
-        &self,
-        query: AuditQuery,
-        kind: AuditKind,
-        lines_max: usize,
-    ) -> Result<AuditLines, NodeError> {
-        self.permit(None, Action::ReadAudit)?;
-        let failed = |reason: String| {
-            let reason = format!("the audit log cannot be read: {reason}");
-            NodeError::unavailable(reason)
-        };
-        let permits = self.backend.long_reads.clone();
-        let permit = permits.acquire_owned().await.map_err(|error| failed(error.to_string()))?;
-        let audit = self.backend.audit.clone();
-        let reading = blocking(move || {
-            let _permit = permit;
-            audit.read(query, kind, lines_max)
-        });
-        reading.await.map_err(|error| failed(error.to_string()))
     }
 }

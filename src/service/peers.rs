@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use tarpc::ServerError;
 use tokio::time::Instant;
 
-use super::audit::change::{Audited, action_name, target};
+use super::audit::change::{Audited, action_name, is_recorded, target};
 use super::{AuditCaller, AuditRecord, Backend, Decision};
 use crate::access::Action;
 use crate::actors::RaftPeers;
@@ -91,12 +91,13 @@ impl PeerCalls {
         deadline: Instant,
     ) -> Result<AppliedWrite, NodeError> {
         write.operation = write.operation.into_format(COMMAND_FORMAT_VERSION);
-        let audited = (write.principal != Principal::cluster())
-            .then(|| Audited::begin(&self.backend.audit, record(caller, &write)));
-        let applied = self.peers.propose(caller.node_id, write, deadline).await;
-        if let Some(audited) = audited {
-            audited.settle(applied.as_ref().map(|applied| applied.response.made_revision()));
+        if write.principal == Principal::cluster() || !is_recorded(Action::of(&write.operation)) {
+            return self.peers.propose(caller.node_id, write, deadline).await;
         }
+        let audited = Audited::begin(&self.backend.audit, record(caller, &write));
+        let operation = write.operation.clone();
+        let applied = self.peers.propose(caller.node_id, write, deadline).await;
+        audited.settle_write(&operation, applied.as_ref().map(|applied| &applied.response));
         applied
     }
 
@@ -210,6 +211,9 @@ impl PeerCalls {
                 Response::LoadReport(self.backend.load.execute(&request).map_err(Into::into))
             }
             Request::Details {} => Response::Details(Ok(Box::pin(self.backend.details()).await)),
+            Request::AuditSearch { request } => {
+                boxed!(AuditSearch, self.backend.search_own_audit(request))
+            }
             Request::Rates {} => Response::Rates(Ok(self.backend.metrics.rates())),
         }
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
-use super::audit::change::{Audited, action_name};
+use super::audit::change::{Audited, action_name, is_recorded};
 use super::authorization::{CallerIdentity, Origin, Reader};
 use super::backend::Backend;
 use super::caller::Caller;
@@ -216,8 +216,7 @@ impl Session {
         if action.is_administrative() {
             self.backend.audit.check()?;
         }
-        let is_audited = action.is_mutation() || matches!(action, Action::Snapshot);
-        let audited = is_audited.then(|| {
+        let audited = is_recorded(action).then(|| {
             let record = self.identity.record(request_id, action, Decision::Allowed, "unknown");
             Audited::begin(&self.backend.audit, record)
         });
@@ -365,11 +364,13 @@ impl Session {
         });
         let response = match write.operation {
             LogOperation::Base(Operation::Access(_)) | LogOperation::SetAuthEnabled(_) => {
-                Box::pin(self.backend.auth.change(write, deadline)).await
+                Box::pin(self.backend.auth.change(write.clone(), deadline)).await
             }
             _ => self.backend.raft.propose(&write, deadline).await,
         };
-        permit.settle(&response, OperationResponse::made_revision);
+        if let Some(audited) = permit.audited {
+            audited.settle_write(&write.operation, response.as_ref());
+        }
         response
     }
 
@@ -507,7 +508,10 @@ impl Session {
         self.backend.raft.trust().check_serves()?;
         self.await_permission(Action::Cluster(&request), deadline).await;
         self.authorize_after_barrier(Action::Cluster(&request), deadline).await?;
-        let permit = self.permit(None, Action::Cluster(&request))?;
+        let mut permit = self.permit(None, Action::Cluster(&request))?;
+        if let Some(audited) = &mut permit.audited {
+            audited.name_members(&self.backend.members.members());
+        }
         let reply = self.backend.members.execute(request, deadline).await;
         permit.settle(&reply, no_revision);
         reply

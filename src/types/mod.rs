@@ -59,7 +59,7 @@ pub use log::{command_format, entry_commands, findings, scanned};
 #[doc(hidden, no_inline)]
 pub use members::{claim, cluster, distrust, join, membership_call, takeover};
 #[doc(hidden, no_inline)]
-pub use monitoring::{conditions, load, member_health, observations, rates};
+pub use monitoring::{audit, conditions, load, member_health, observations, rates};
 #[doc(hidden, no_inline)]
 pub use state::{etcd_records, snapshot_stream, staged_delete, state_hash};
 

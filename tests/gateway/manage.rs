@@ -1,5 +1,7 @@
 //! The management routes, and the console that uses them.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use chainfire::auth::{SecretKey, Signer};
 use chainfire::wait::eventually;
 use serde_json::{Value, json};
@@ -125,6 +127,8 @@ async fn a_link_reads_its_prefix_and_does_nothing_else() {
         ("PUT", "/v1/keys/app/a", "3"),
         ("POST", "/v1/lease/grant", "{\"TTL\":60}"),
         ("GET", "/v1/audit", ""),
+        ("GET", "/v1/audit/search", ""),
+        ("GET", "/v1/locks", ""),
         ("GET", "/v1/load", ""),
         ("POST", "/v1/throttles", r#"{"change":"lift","client":"app"}"#),
         ("GET", "/v1/nodes", ""),
@@ -244,7 +248,13 @@ async fn the_console_is_served_without_authentication_and_contains_no_data() {
     assert_eq!(open("/ui", &[]).await.value("location"), Some("/ui/"));
     assert_eq!(open("/", &[]).await.value("location"), Some("/ui/"));
     let cluster = open("/ui/cluster.json", &[]).await.expect_ok().json();
-    assert_eq!(cluster, json!({"cluster_name": "chainfire", "authentication": true}));
+    let expected = json!({
+        "cluster_name": "chainfire",
+        "authentication": true,
+        "deployment": "serve",
+        "limits": {"key_bytes": 1_974, "request_bytes": 1_572_864, "txn_operations": 128},
+    });
+    assert_eq!(cluster, expected);
     assert_eq!(open("/ui/nothing", &[]).await.status, 404);
     server.node.shutdown().await;
 
@@ -270,5 +280,73 @@ async fn only_an_administrator_gets_the_findings_that_name_a_client() {
     let request = server.sign_by(&ann, server.draft("GET", "/v1/findings", ""));
     let findings = server.send(&request).await.expect_ok().json().to_string();
     assert!(findings.contains("1 of 1 voters") && !findings.contains("lister"), "{findings}");
+    server.node.shutdown().await;
+}
+
+fn put_of(key: &str, lease: i64) -> Value {
+    json!({"request_put": {"key": STANDARD.encode(key), "lease": lease}})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_audit_log_has_what_a_transaction_wrote_and_no_empty_one() {
+    let server = Server::start().await;
+    let keys: Vec<_> = (0..10).map(|number| format!("k{number}")).collect();
+    let puts: Vec<_> = keys.iter().map(|key| put_of(key, 0)).collect();
+    let is_new = json!([{"key": STANDARD.encode("k0"), "target": "CREATE", "create_revision": 0}]);
+    for failure in [json!([put_of("other", 0)]), json!([]), json!([put_of("other", 0)])] {
+        let txn = json!({"compare": is_new, "success": puts, "failure": failure});
+        call(&server, "POST", "/v1/kv/txn", &txn).await.expect_ok();
+    }
+    let add = json!({"change": "add-user", "user": "ann"});
+    call(&server, "POST", "/v1/access", &add).await.expect_ok();
+    eventually("the last change is audited", async || {
+        get(&server, "/v1/audit/search?text=user%20add").await["lines"].get(0).cloned()
+    })
+    .await;
+    let page = get(&server, "/v1/audit/search?text=txn").await;
+    let found = page["lines"].as_array().expect("lines");
+    let field = |name: &str| found.iter().map(|it| it["line"][name].clone()).collect::<Vec<_>>();
+    assert_eq!(field("outcome"), ["ok", "compare_failed", "ok"]);
+    let written: Vec<_> = keys.iter().map(|key| format!("write {key:?}")).collect();
+    assert_eq!(field("target")[0], "write \"other\"");
+    assert_eq!(field("target")[2], written.join(", "));
+    for query in ["before=1.2", "before=1.2.3&revision=2", "kind=all"] {
+        let refused = server.call("GET", &format!("/v1/audit/search?{query}"), "").await;
+        assert_eq!(refused.status, 400, "{query}");
+    }
+    server.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_lock_is_held_by_the_oldest_key_under_its_prefix() {
+    let server = Server::start().await;
+    let put = async |key: &str, lease: i64| {
+        let txn = json!({"success": [put_of(key, lease)]});
+        call(&server, "POST", "/v1/kv/txn", &txn).await.expect_ok();
+    };
+    // The oldest candidate has the last key.
+    for lease in (16..30).rev() {
+        let grant = json!({"ID": lease, "TTL": 3_600});
+        call(&server, "POST", "/v1/lease/grant", &grant).await.expect_ok();
+        put(&format!("a/b/{lease:x}"), lease).await;
+    }
+    put("a/10", 16).await;
+    put("no/lock", 16).await;
+    let first = get(&server, "/v1/locks?limit=1").await;
+    assert_eq!(first["next"], STANDARD.encode("a"));
+    assert_eq!(first["locks"][0]["blocked_by"], STANDARD.encode("a/b/1d"));
+    let second = get(&server, "/v1/locks?after=a&limit=1").await;
+    let lock = &second["locks"][0];
+    assert_eq!((&lock["count"], &lock["candidates"][0]["lease"]), (&json!(14), &json!("29")));
+    assert_eq!(lock["candidates"].as_array().map(Vec::len), Some(11));
+    assert!(lock["blocked_by"].is_null() && second["next"].is_null(), "{second}");
+
+    call(&server, "POST", "/v1/access", &json!({"change": "add-user", "user": "ann"})).await;
+    let key = call(&server, "POST", "/v1/access-keys", &json!({"user": "ann"})).await.json();
+    let text = |name: &str| key[name].as_str().expect("text").to_owned();
+    let secret = SecretKey::new(text("secret_access_key"));
+    let ann = Signer::new(text("access_key_id"), secret, "chainfire", "chainfire");
+    let hidden = server.send(&server.sign_by(&ann, server.draft("GET", "/v1/locks", ""))).await;
+    assert_eq!(hidden.expect_ok().json()["locks"], json!([]));
     server.node.shutdown().await;
 }

@@ -21,6 +21,7 @@
 //! The actor restarts and recovers everything from the replicated state.
 
 mod actor;
+mod audit;
 mod changes;
 mod context;
 mod handle;

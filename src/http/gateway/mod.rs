@@ -70,7 +70,7 @@ use crate::budget::Budget;
 use crate::config::HttpConfig;
 use crate::entropy;
 #[cfg(feature = "console")]
-use crate::http::console::ClusterJson;
+use crate::http::console::{ClusterJson, LimitsJson};
 use crate::net::listener::ConnectionSlot;
 use crate::service::{Caller, CallerRefused, FrontEnd, RefusedRequest, UserAgent};
 
@@ -166,12 +166,19 @@ impl Gateway {
     #[cfg(feature = "console")]
     pub(super) fn cluster(&self, headers: &HeaderMap) -> ClusterJson {
         let name = self.state.verifier.cluster_name();
+        let rules = self.state.service.rules();
         ClusterJson {
             cluster_name: name.unwrap_or_default().to_owned(),
             authentication: name.is_some(),
             authority: name
                 .and(self.state.verifier.authority_if_forwarded(headers))
                 .map(str::to_owned),
+            deployment: self.state.service.deployment(),
+            limits: LimitsJson {
+                key_bytes: crate::types::limits::KEY_BYTES_MAX,
+                request_bytes: rules.request_bytes,
+                txn_operations: rules.txn_operations,
+            },
         }
     }
 
@@ -306,10 +313,12 @@ impl GatewayState {
             Call::AccessKeys => manage::access_keys(self, request).await,
             Call::CreateAccessKey => manage::create_access_key(self, request).await,
             Call::Audit => manage::audit(self, request).await,
+            Call::SearchAudit => manage::search_audit(self, request).await,
             Call::Load => manage::load(self, request).await,
             Call::ChangeThrottle => manage::change_throttle(self, request).await,
             Call::Tree => manage::tree(self, request).await,
             Call::Leases => manage::leases(self, request).await,
+            Call::Locks => manage::locks(self, request).await,
             Call::ListKeys => keys::list(self, request, key).await,
             Call::GetKey => keys::get(self, request, key).await,
             Call::PutKey => keys::put(self, request, key).await,

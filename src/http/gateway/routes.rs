@@ -37,10 +37,12 @@ pub(super) enum Call {
     AccessKeys,
     CreateAccessKey,
     Audit,
+    SearchAudit,
     Load,
     ChangeThrottle,
     Tree,
     Leases,
+    Locks,
 }
 
 /// The route pattern for one key, and the part of its path before the key.
@@ -81,10 +83,12 @@ const TABLE: &[(&str, &str, Call)] = &[
     ("GET", "/v1/access-keys", Call::AccessKeys),
     ("POST", "/v1/access-keys", Call::CreateAccessKey),
     ("GET", "/v1/audit", Call::Audit),
+    ("GET", "/v1/audit/search", Call::SearchAudit),
     ("GET", "/v1/load", Call::Load),
     ("POST", "/v1/throttles", Call::ChangeThrottle),
     ("GET", "/v1/tree", Call::Tree),
     ("GET", "/v1/leases", Call::Leases),
+    ("GET", "/v1/locks", Call::Locks),
 ];
 
 /// The method and path of every route, for the OpenAPI description.

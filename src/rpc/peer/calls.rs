@@ -28,6 +28,7 @@ use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::types::access::RevisionSpan;
+use crate::types::audit::{AuditFound, AuditSearch};
 use crate::types::load::{LoadRequest, NodeLoadReport};
 use crate::types::member_health::NodeHealth;
 use crate::types::observations::NodeDetails;
@@ -285,4 +286,6 @@ calls! {
     load_report(request: LoadRequest) -> NodeLoadReport;
     /// Returns the evidence for a diagnosis.
     details() -> NodeDetails;
+    /// Searches a part of the peer's audit log. A peer of release 0.7 would close the connection.
+    audit_search(request: AuditSearch) -> AuditFound;
 }

@@ -14,6 +14,7 @@ use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, Snapsh
 use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, batch_count, counts_nothing};
 use crate::types::access::RevisionSpan;
+use crate::types::audit::{AuditFound, AuditSearch};
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::load::{LoadRequest, NodeLoad, NodeLoadReport};
 use crate::types::member_health::NodeHealth;
@@ -267,6 +268,7 @@ service_table!(PeerRequest => PeerResponse {
     Load(request)            "load"             Essential,
     LoadReport(request)      "load"             Essential,
     Details()                "details"          Reads,
+    AuditSearch(request)     "audit_search"     Reads,
 });
 
 counts_nothing!(
@@ -286,6 +288,7 @@ counts_nothing!(
     StreamOffer,
     StreamCursor,
     RevisionSpan,
+    AuditSearch,
 );
 
 impl WireSize for AppendRequest {
@@ -349,6 +352,12 @@ impl WireSize for NodeDetails {
     /// This response is rare, so it is encoded to measure it.
     fn wire_bytes(&self) -> usize {
         postcard::to_vec(self).map_or(0, |encoded| encoded.len())
+    }
+}
+
+impl WireSize for AuditFound {
+    fn wire_bytes(&self) -> usize {
+        self.lines.iter().map(|(_, line)| line.len()).sum()
     }
 }
 
@@ -457,4 +466,6 @@ pub trait Peer {
     async fn load_report(request: LoadRequest) -> Result<NodeLoadReport, RequestError>;
     /// Returns what a diagnosis needs to know of the node. Release 0.7 added it.
     async fn details() -> Result<NodeDetails, RequestError>;
+    /// Searches a part of the node's audit log for an administrator. Release 0.8 added it.
+    async fn audit_search(request: AuditSearch) -> Result<AuditFound, RequestError>;
 }

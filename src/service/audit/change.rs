@@ -7,10 +7,14 @@ use crate::access::{KeySpan, RequiredPermission, visit_required_permissions};
 use crate::service::{AuditLog, AuditRecord, Decision};
 use crate::types::etcd_records::EtcdChange;
 use crate::types::load::LoadRequest;
-use crate::types::{AccessOperation, AccessRequest, ClusterRequest, NodeError, Operation};
+use crate::types::{
+    AccessOperation, AccessRequest, ClusterRequest, LogOperation, Member, NodeError, Operation,
+    OperationResponse, TxnOperation, TxnOperationResponse, TxnRequest, TxnResponse,
+};
 
-/// The maximum number of permissions listed in one line. A transaction may require hundreds.
-const PERMISSIONS_SHOWN_MAX: usize = 8;
+/// The length of a line's list of keys from which further keys are only counted. It holds every write
+/// of a transaction of the default size.
+const TARGET_BYTES_MAX: usize = 64 * 1_024;
 
 /// The reason in the record when a command was authorized on arrival but refused when it was
 /// applied.
@@ -27,6 +31,38 @@ impl<'a> Audited<'a> {
     /// Begins a change. `record` is written as it is if the outcome never becomes known.
     pub(in crate::service) fn begin(log: &'a AuditLog, record: AuditRecord) -> Self {
         Self { log, record: Some(record) }
+    }
+
+    /// Adds their names to the member IDs in the target, because a removed member's name is lost.
+    pub(in crate::service) fn name_members(&mut self, members: &[Member]) {
+        let Some(record) = &mut self.record else { return };
+        let named = |word: &str| match members.iter().find(|it| word.parse() == Ok(it.id)) {
+            Some(member) if !member.name.is_empty() => format!("{word} ({})", member.name),
+            _ => word.to_owned(),
+        };
+        record.target = record.target.split(' ').map(named).collect::<Vec<_>>().join(" ");
+    }
+
+    /// Ends a write. The record of a transaction then lists only what it wrote, or says that it
+    /// wrote nothing.
+    pub(in crate::service) fn settle_write(
+        mut self,
+        operation: &LogOperation,
+        outcome: Result<&OperationResponse, &NodeError>,
+    ) {
+        match (operation.base(), outcome) {
+            (_, Ok(OperationResponse::AlreadyApplied(first))) => match &**first {
+                Ok(response) => self.settle_write(operation, Ok(response)),
+                Err(refusal) => self.settle(Err(&refusal.clone().into())),
+            },
+            (Some(Operation::Txn(request)), Ok(whole @ OperationResponse::Txn(response))) => {
+                let Some(mut record) = self.record.take() else { return };
+                record.revision = whole.made_revision();
+                settle_txn(&mut record, request, response);
+                self.log.record(record);
+            }
+            _ => self.settle(outcome.map(OperationResponse::made_revision)),
+        }
     }
 
     /// Ends the change with its revision or its error, and writes the record.
@@ -52,6 +88,79 @@ impl Drop for Audited<'_> {
     fn drop(&mut self) {
         if let Some(record) = self.record.take() {
             self.log.record(record);
+        }
+    }
+}
+
+/// Returns whether an allowed action gets a record. An empty transaction changes nothing: nodes
+/// propose one to record a signature or to acknowledge a response.
+pub(in crate::service) fn is_recorded(action: Action<'_>) -> bool {
+    match action {
+        Action::Operation(Operation::Txn(txn)) => *txn != TxnRequest::default(),
+        Action::Snapshot => true,
+        _ => action.is_mutation(),
+    }
+}
+
+/// A transaction that wrote nothing keeps its target, which says what it attempted.
+fn settle_txn(record: &mut AuditRecord, request: &TxnRequest, response: &TxnResponse) {
+    let mut written = KeyList::default();
+    written.add_writes(request, response);
+    if written.text.is_empty() {
+        record.outcome = if response.succeeded { "nothing_written" } else { "compare_failed" };
+    } else {
+        record.outcome = "ok";
+        record.target = written.finish();
+    }
+}
+
+/// The keys of a line, each with what is done to it.
+#[derive(Default)]
+struct KeyList {
+    text: String,
+    omitted: usize,
+}
+
+impl KeyList {
+    fn add(&mut self, used: RequiredPermission<'_>) {
+        if self.text.len() >= TARGET_BYTES_MAX {
+            self.omitted += 1;
+            return;
+        }
+        let comma = if self.text.is_empty() { "" } else { ", " };
+        // Writing to a string cannot fail.
+        let _ = match used {
+            RequiredPermission::Administer => Ok(()),
+            RequiredPermission::Delete(keys) => write!(self.text, "{comma}delete {keys}"),
+            other => write!(self.text, "{comma}{other}"),
+        };
+    }
+
+    /// Adds the puts of the branches that were taken, and their deletes that found a key.
+    fn add_writes(&mut self, request: &TxnRequest, response: &TxnResponse) {
+        let taken = if response.succeeded { &request.success } else { &request.failure };
+        for executed in taken.iter().zip(&response.responses) {
+            match executed {
+                (TxnOperation::Put(put), _) => {
+                    self.add(RequiredPermission::Write(KeySpan { key: &put.key, range_end: &[] }));
+                }
+                (TxnOperation::DeleteRange(_), TxnOperationResponse::DeleteRange(found))
+                    if found.deleted == 0 => {}
+                (TxnOperation::DeleteRange(delete), _) => {
+                    self.add(RequiredPermission::Delete((&delete.range).into()));
+                }
+                (TxnOperation::Txn(nested), TxnOperationResponse::Txn(response)) => {
+                    self.add_writes(nested, response);
+                }
+                (TxnOperation::Range(_) | TxnOperation::Txn(_), _) => {}
+            }
+        }
+    }
+
+    fn finish(self) -> String {
+        match self.omitted {
+            0 => self.text,
+            omitted => format!("{} and {omitted} more", self.text),
         }
     }
 }
@@ -209,24 +318,12 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
 
 fn keys(action: Action<'_>) -> String {
     // This fits one permission on a key of typical length.
-    let mut text = String::with_capacity(64);
-    let mut count = 0;
-    let visited = visit_required_permissions(action, &mut |required| {
-        if !matches!(required, RequiredPermission::Administer) && count < PERMISSIONS_SHOWN_MAX {
-            let comma = if count == 0 { "" } else { ", " };
-            let _ = match required {
-                RequiredPermission::Delete(keys) => write!(text, "{comma}delete {keys}"),
-                other => write!(text, "{comma}{other}"),
-            };
-        }
-        count += 1;
+    let mut list = KeyList { text: String::with_capacity(64), omitted: 0 };
+    let Ok(()) = visit_required_permissions(action, &mut |required| {
+        list.add(required);
         Ok::<(), !>(())
     });
-    let Ok(()) = visited;
-    if count > PERMISSIONS_SHOWN_MAX {
-        let _ = write!(text, " and {} more", count - PERMISSIONS_SHOWN_MAX);
-    }
-    text
+    list.finish()
 }
 
 fn access_target(operation: &AccessOperation) -> String {
@@ -277,7 +374,7 @@ fn cluster_target(request: &ClusterRequest) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{DeleteRangeRequest, KeyRange, PutRequest, TxnOperation, TxnRequest};
+    use crate::types::{DeleteRangeRequest, KeyRange, PutRequest};
 
     #[test]
     fn a_delete_is_called_so_also_in_a_transaction() {
@@ -303,8 +400,13 @@ mod tests {
             (action_name(action), target(action).as_str()),
             ("put", "write \"k\", read \"k\"")
         );
-        let txn = TxnRequest { success: vec![TxnOperation::Put(put); 9], ..TxnRequest::default() };
-        let text = target(Action::ReadTxn(&txn));
-        assert!(text.ends_with(" and 10 more") && !text.contains("v4lue"), "{text}");
+        let target_of = |puts| {
+            let success = vec![TxnOperation::Put(put.clone()); puts];
+            target(Action::ReadTxn(&TxnRequest { success, ..TxnRequest::default() }))
+        };
+        assert_eq!(target_of(128).matches("write").count(), 128);
+        let text = target_of(16_384);
+        assert!(text.len() < TARGET_BYTES_MAX + 100 && text.ends_with(" more"), "{}", text.len());
+        assert!(!text.contains("v4lue"));
     }
 }

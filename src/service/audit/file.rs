@@ -15,7 +15,7 @@ use crate::storage::environment::{DiskSpace, disk_space};
 const MODE: u32 = 0o600;
 
 /// How far from the end of a file the last line is searched for. A line is shorter than this,
-/// because it lists only a few keys.
+/// because its list of keys is bounded.
 pub(super) const LAST_LINE_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// A file of bounded size. It is recreated if it has been moved away. Its lines may also be copied

@@ -6,6 +6,7 @@ use super::chain::{Chain, ChainVerifier};
 use super::file::AuditFile;
 use super::tail::{self, AuditQuery};
 use crate::config::AuditConfig;
+use crate::types::audit::{AuditFilter, AuditKind, AuditSearch};
 
 /// Reads bytes as `audit verify`, the console and a starting node do. `path` is overwritten.
 pub fn audit_log(bytes: &[u8], path: &Path) {
@@ -16,6 +17,10 @@ pub fn audit_log(bytes: &[u8], path: &Path) {
     let middle = Some(bytes.len() as u64 / 2);
     for query in [AuditQuery::Before(None), AuditQuery::Before(middle), AuditQuery::Revision(2)] {
         assert!(tail::read(path, query, 3).expect("a readable file").lines.len() <= 3);
+    }
+    for filter in [AuditFilter::Text("put".to_owned()), AuditFilter::Revision(2)] {
+        let search = AuditSearch { kind: AuditKind::Changes, filter, before: None, lines_max: 3 };
+        assert!(super::search::step(path, &search).expect("a readable file").lines.len() <= 3);
     }
     let mut file = AuditFile::open(path.to_owned(), &AuditConfig::default()).expect("a file");
     file.last_line().expect("a readable file");

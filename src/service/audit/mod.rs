@@ -29,9 +29,11 @@ mod file;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod line;
+pub(super) mod merge;
 mod queue;
 mod record;
 mod refusals;
+mod search;
 mod socket;
 mod tail;
 
@@ -41,6 +43,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chained_file::ChainedFile;
+pub use merge::{AuditCursor, MergedLines};
 use queue::Queue;
 pub use record::{AuditCaller, AuditRecord, Decision, standalone_request_id};
 use refusals::Refusals;
@@ -50,22 +53,12 @@ use crate::config::AuditConfig;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::NodeError;
+use crate::types::audit::{AuditFound, AuditKind, AuditSearch};
 
 /// The suffix that turns the name of the file of changes into that of refusals.
 const REFUSED: &str = "-refused";
 /// The suffix for the file of administrative changes.
 const ADMIN: &str = "-admin";
-
-/// One of the logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuditKind {
-    /// Every change.
-    Changes,
-    /// The changes of users, roles, access keys and members, and snapshots.
-    Administration,
-    /// Refusals.
-    Refusals,
-}
 
 /// The audit log of one node. It is cheap to clone. Dropping the last clone flushes the queues.
 #[derive(Clone)]
@@ -156,13 +149,24 @@ impl AuditLog {
         kind: AuditKind,
         lines_max: usize,
     ) -> io::Result<AuditLines> {
+        tail::read(&self.file_of(kind), query, lines_max)
+    }
+
+    /// Runs one step of a search. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn search(&self, search: &AuditSearch) -> io::Result<AuditFound> {
+        search::step(&self.file_of(search.kind), search)
+    }
+
+    fn file_of(&self, kind: AuditKind) -> PathBuf {
         let changes = &self.inner.file;
-        let file = match kind {
+        match kind {
             AuditKind::Changes => changes.clone(),
             AuditKind::Administration => beside(changes, ADMIN),
             AuditKind::Refusals => beside(changes, REFUSED),
-        };
-        tail::read(&file, query, lines_max)
+        }
     }
 
     /// Fails if `audit.required` is set and lines cannot be written.

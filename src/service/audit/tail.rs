@@ -11,6 +11,11 @@ use std::path::Path;
 use serde::Deserialize;
 
 use super::file::{LAST_LINE_BYTES_MAX, rotated_path};
+use crate::sha256::sha256;
+use crate::types::audit::AuditPosition;
+
+/// How many bytes at the start of a file identify it. They contain a time, and no line is shorter.
+const IDENTITY_BYTES: u64 = 64;
 
 /// The size of the chunks that are read to find a revision.
 const CHUNK_BYTES: u64 = 256 * 1_024;
@@ -77,10 +82,10 @@ fn store_revision(line: &str) -> Option<u64> {
 }
 
 /// The rotated file and the current one, concatenated.
-struct Files(Vec<(File, u64)>);
+pub(super) struct Files(Vec<(File, u64)>);
 
 impl Files {
-    fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
         let mut files = Vec::new();
         for path in [rotated_path(path), path.to_owned()] {
             match File::open(path) {
@@ -95,12 +100,24 @@ impl Files {
         Ok(Self(files))
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.0.iter().map(|(_, bytes)| bytes).sum()
     }
 
+    /// Returns the files that have lines, each with the position of its end.
+    pub(super) fn ends(&self) -> io::Result<Vec<AuditPosition>> {
+        let mut ends = Vec::new();
+        for (file, bytes) in self.0.iter().filter(|(_, bytes)| *bytes > 0) {
+            let mut first = vec![0; usize::try_from(IDENTITY_BYTES.min(*bytes)).unwrap_or(0)];
+            file.read_exact_at(&mut first, 0)?;
+            let hash = *sha256(&first).first_chunk().expect("a SHA-256 digest has 32 bytes");
+            ends.push(AuditPosition { file: u64::from_be_bytes(hash), offset: *bytes });
+        }
+        Ok(ends)
+    }
+
     /// Returns the complete lines between two positions, each with its position.
-    fn lines(&self, from: u64, end: u64) -> io::Result<Vec<(u64, String)>> {
+    pub(super) fn lines(&self, from: u64, end: u64) -> io::Result<Vec<(u64, String)>> {
         // The preceding byte shows whether a line starts at `from`.
         let begin = from.saturating_sub(1);
         let mut text = Vec::new();
@@ -140,7 +157,7 @@ impl Files {
     }
 
     /// Returns the lines of the change that created a revision, the newest first.
-    fn of_revision(&self, revision: u64) -> io::Result<Vec<String>> {
+    pub(super) fn of_revision(&self, revision: u64) -> io::Result<Vec<String>> {
         let mut low = 0;
         let mut high = self.bytes();
         while high - low > CHUNK_BYTES {

@@ -1,5 +1,6 @@
 //! What nodes report about their health and their load.
 
+pub mod audit;
 pub mod conditions;
 pub(super) mod health;
 pub mod load;

@@ -9,14 +9,16 @@ mod audit;
 mod cluster;
 mod leases;
 mod load;
+mod locks;
 mod parameters;
 mod tree;
 
 pub(super) use access::{access_keys, change_access, create_access_key, roles, users, whoami};
-pub(super) use audit::audit;
+pub(super) use audit::{audit, search_audit};
 pub(super) use cluster::{archive, change_member, findings, joins, nodes, rates};
 pub(super) use leases::leases;
 pub(super) use load::{change_throttle, load};
+pub(super) use locks::locks;
 pub(super) use tree::tree;
 
 use super::problem::Problem;

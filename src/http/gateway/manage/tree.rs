@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::Outcome;
 use super::parameters::Parameters;
+use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
 use crate::http::gateway::state::GatewayState;
@@ -62,12 +63,20 @@ impl From<FolderEntry> for EntryJson {
 
 /// `GET /v1/tree`
 pub(in crate::http::gateway) async fn tree(gateway: &GatewayState, request: &Request) -> Outcome {
-    let known = ["prefix", "separator", "after", "limit", "revision"];
+    let known = ["prefix", "key", "separator", "after", "limit", "revision"];
     let parameters = Parameters::read(request, &known)?;
     let bytes = |name| Bytes::copy_from_slice(parameters.bytes(name).unwrap_or_default());
+    let keys = match (parameters.bytes("key"), parameters.bytes("prefix")) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("specify key or prefix, not both")),
+        (Some(_), None) => KeyRange::single(bytes("key")),
+        (None, _) => KeyRange::prefix(bytes("prefix")),
+    };
+    if keys.is_single() && parameters.bytes("separator").or(parameters.bytes("after")).is_some() {
+        return Err(Problem::invalid("key excludes separator and after"));
+    }
     let range = RangeRequest {
         revision: parameters.number("revision")?.unwrap_or(0),
-        ..RangeRequest::new(KeyRange::prefix(bytes("prefix")))
+        ..RangeRequest::new(keys)
     };
     let read = FolderRequest {
         range,
