@@ -19,6 +19,9 @@ const POLL_MS = 100;
 const EXPECTED =
   /Failed to load resource: the server responded with a status of (400|403|404|409|412)/;
 
+/** What it says in addition while a check cuts connections or stops members. */
+const OUTAGE = /Failed to load resource: (net::ERR_|.* status of 50[34])/;
+
 export class Browser {
   errors = [];
   #browser;
@@ -30,7 +33,7 @@ export class Browser {
     });
   }
 
-  async page(address, options = {}) {
+  async page(address, { hasOutages = false, ...options } = {}) {
     const context = await this.#browser.newContext({
       viewport: { width: 1280, height: 800 },
       ...options,
@@ -42,8 +45,10 @@ export class Browser {
       this.errors.push(`error: ${error.message}`),
     );
     page.on("console", (message) => {
-      if (message.type() === "error" && !EXPECTED.test(message.text()))
-        this.errors.push(message.text());
+      const text = message.text();
+      const isExpected =
+        EXPECTED.test(text) || (hasOutages && OUTAGE.test(text));
+      if (message.type() === "error" && !isExpected) this.errors.push(text);
     });
     await page.goto(address);
     return page;
@@ -100,6 +105,28 @@ export async function until(isMet) {
 /** Goes somewhere as a link does, without loading the page anew. */
 export async function go(page, place) {
   await page.evaluate((hash) => (location.hash = hash), `#/${place}`);
+}
+
+/** Chooses from the menu of the Keys page. */
+export async function choose(page, name) {
+  await page.getByText("More", { exact: true }).click();
+  await page.getByRole("button", { name }).click();
+}
+
+/** Opens the import dialog with a file of keys and values. */
+export async function offerImport(page, pairs) {
+  await choose(page, "Import…");
+  await page.getByLabel("File with a line").setInputFiles({
+    name: "keys",
+    mimeType: "",
+    buffer: Buffer.from(linesOf(pairs)),
+  });
+}
+
+export function linesOf(pairs) {
+  const lineOf = ([key, value]) =>
+    `{"key":"${btoa(key)}","value":"${btoa(value)}"}\n`;
+  return pairs.map(lineOf).join("");
 }
 
 /** Fails when axe finds anything, or when the page is wider than the window. */

@@ -3,15 +3,18 @@ import { Browser } from "./browser.js";
 import { Nodes } from "./nodes.js";
 import * as bytes from "./walks/bytes.js";
 import * as cluster from "./walks/cluster.js";
+import * as confirmed from "./walks/confirmed.js";
 import * as finding from "./walks/finding.js";
 import * as keys from "./walks/keys.js";
 import * as kubernetes from "./walks/kubernetes.js";
+import * as large from "./walks/large.js";
 import * as load from "./walks/load.js";
 import * as opening from "./walks/opening.js";
 import * as people from "./walks/people.js";
 import * as rights from "./walks/rights.js";
+import * as whole from "./walks/whole.js";
 
-const [binary, chromium] = process.argv.slice(2);
+const [binary, chromium, size] = process.argv.slice(2);
 const nodes = new Nodes(binary);
 const browser = new Browser();
 const began = Date.now();
@@ -45,8 +48,16 @@ async function walk() {
   await bytes.walk({ ...place, page });
   await finding.walk({ ...place, page });
   await kubernetes.walk({ ...place, page });
+  await page.context().close();
   await opening.walk(place);
   await load.walk(place);
+  await confirmed.walk(place);
+  await whole.walk(place);
+}
+
+async function walkLarge() {
+  await browser.open(chromium);
+  await large.walk({ nodes, browser, check });
 }
 
 let failure = null;
@@ -57,7 +68,7 @@ async function end() {
   await nodes.stop();
 }
 try {
-  await walk();
+  await (size === "large" ? walkLarge() : walk());
 } catch (error) {
   failure = error;
 }

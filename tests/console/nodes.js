@@ -1,5 +1,5 @@
 // Real nodes on free ports, in a directory that is removed with them.
-import { execFile, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import {
   existsSync,
   mkdtempSync,
@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { finished } from "node:stream/promises";
+import { setDefaultCACertificates } from "node:tls";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
@@ -22,12 +23,59 @@ export class Nodes {
   /** The process ID of each node, by its name. */
   #pids = {};
   #binary;
+  #hasTls = false;
   #directory = mkdtempSync(join(tmpdir(), "chainfire-console-"));
   /** Each process, with the signal that ends it at once. */
   #children = new Map();
 
   constructor(binary) {
     this.#binary = binary;
+  }
+
+  /** Gives the nodes that start from now on TLS on every listener. */
+  useTls() {
+    const create = (name, ...flags) => {
+      const key = [
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:P-256",
+        "-noenc",
+      ];
+      const files = ["-keyout", `${name}.key`, "-out", `${name}.pem`];
+      const parts = [
+        "req",
+        "-x509",
+        "-subj",
+        `/CN=${name}`,
+        ...key,
+        ...files,
+        ...flags,
+      ];
+      execFileSync("openssl", parts, { cwd: this.#directory, stdio: "pipe" });
+    };
+    const extensions = [
+      "basicConstraints=CA:FALSE",
+      "subjectAltName=IP:127.0.0.1",
+      "extendedKeyUsage=serverAuth,clientAuth",
+    ];
+    create("ca");
+    create(
+      "node",
+      "-CA",
+      "ca.pem",
+      "-CAkey",
+      "ca.key",
+      ...extensions.flatMap((it) => ["-addext", it]),
+    );
+    const own = `certificate = "${this.#file("node.pem")}"\nkey = "${this.#file("node.key")}"\n`;
+    const ca = `ca = "${this.#file("ca.pem")}"\n`;
+    this.write(
+      "node.toml",
+      `[tls.client]\n${own}[tls.http]\n${own}[tls.peer]\n${own}${ca}`,
+    );
+    setDefaultCACertificates([readFileSync(this.#file("ca.pem"))]);
+    this.#hasTls = true;
   }
 
   /** Starts a node and waits until it serves. The first one makes the cluster, others join it. */
@@ -42,6 +90,7 @@ export class Nodes {
             this.#file("a/cluster-key.toml"),
           ];
     const parts = [this.#binary, this.#directory, name, ...joins];
+    if (this.#hasTls) parts.push("--config", this.#file("node.toml"));
     const child = this.#spawn(LAUNCHER, parts, "SIGHUP");
     const ready = await text(child.stdout);
     if (ready === "") {
@@ -49,7 +98,8 @@ export class Nodes {
       throw new Error(child.log);
     }
     this.client ??= / client=(\S+)/.exec(ready)[1];
-    this.pages[name] = `http://${/ http=(\S+)/.exec(ready)[1]}/ui/`;
+    const scheme = this.#hasTls ? "https" : "http";
+    this.pages[name] = `${scheme}://${/ http=(\S+)/.exec(ready)[1]}/ui/`;
     this.#pids[name] = Number(/ pid=(\d+)/.exec(ready)[1]);
     return { page: this.pages[name] };
   }
@@ -139,6 +189,7 @@ export class Nodes {
   #environment() {
     return {
       ...process.env,
+      ...(this.#hasTls && { CHAINFIRE_TLS_CA: this.#file("ca.pem") }),
       CHAINFIRE_ENDPOINTS: this.client ?? "",
       CHAINFIRE_CREDENTIALS: this.#file("a/root-credentials.toml"),
     };

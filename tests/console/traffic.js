@@ -1,5 +1,7 @@
 // Signed HTTP requests with any user agent, which the command line cannot send.
 import { createHash, createHmac } from "node:crypto";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const PAUSE_MS = 200;
@@ -27,6 +29,17 @@ export async function post({ page, key, agent }, path, json) {
   const response = await fetch(url, { method: "POST", headers, body });
   await response.arrayBuffer();
   return response.status;
+}
+
+/** Forwards a port of its own to the node that serves the console at `page`. */
+export async function forward(page) {
+  const tunnel = createServer((near) => {
+    const far = connect(Number(new URL(page).port), "127.0.0.1");
+    near.on("error", () => far.destroy()).pipe(far);
+    far.on("error", () => near.destroy()).pipe(near);
+  });
+  await once(tunnel.listen(0, "127.0.0.1").unref(), "listening");
+  return tunnel;
 }
 
 /** Returns the session in a link. */

@@ -1,6 +1,6 @@
 import { base64FromBytes, bytesFromBase64, bytesFromText, type Bytes } from "../model/bytes";
 import type { KeyRange, Permission } from "../model/ranges";
-import type { Connection } from "./connection";
+import type { Connection, Parameters } from "./connection";
 
 export interface WhoAmI {
   user: string;
@@ -107,12 +107,13 @@ async function all<Wire>(
   path: string,
   name: (record: Wire) => string,
   signal?: AbortSignal,
+  filter: Parameters = {},
 ): Promise<Wire[]> {
   const records: Wire[] = [];
   let after: Bytes | undefined;
   for (let page = 0; page < PAGES_MAX; page += 1) {
     const found = await connection.get<{ more: boolean; records: Wire[] }>(path, {
-      query: { after },
+      query: { ...filter, after },
       signal,
     });
     records.push(...found.records);
@@ -133,8 +134,13 @@ export async function roles(connection: Connection, signal?: AbortSignal): Promi
   return found.map(({ name, permissions }) => ({ name, permissions: permissions.map(permissionFromWire) }));
 }
 
-export async function accessKeys(connection: Connection, signal?: AbortSignal): Promise<AccessKey[]> {
-  const found = await all<WireKey>(connection, "/v1/access-keys", ({ id }) => id, signal);
+export async function accessKeys(
+  connection: Connection,
+  signal?: AbortSignal,
+  user?: string,
+): Promise<AccessKey[]> {
+  const filter = user === undefined ? {} : { user: bytesFromText(user) };
+  const found = await all<WireKey>(connection, "/v1/access-keys", ({ id }) => id, signal, filter);
   return found.map((key) => ({
     id: key.id,
     user: key.user,

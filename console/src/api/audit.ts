@@ -1,4 +1,5 @@
 import { bytesFromText } from "../model/bytes";
+import { isForwarded } from "../model/auditing";
 import type { Connection } from "./connection";
 
 export interface AuditLine {
@@ -16,25 +17,57 @@ export interface AuditLine {
   times?: number;
 }
 
+export type AuditKind = "changes" | "administration" | "refusals";
+
+export interface AuditMember {
+  id: number;
+  name: string;
+  /** The time of the first line of its log. */
+  oldest_ms: number | null;
+  /** Why its log was not searched. */
+  error: string | null;
+}
+
 export interface AuditPage {
-  lines: AuditLine[];
-  before: number | null;
+  lines: { member: number; line: AuditLine }[];
+  members: AuditMember[];
+  /** The time back to which the logs were searched, and where to go on; both null at their beginning. */
+  reached_ms: number | null;
+  before: string | null;
 }
 
 export interface AuditFilter {
-  kind?: "changes" | "administration" | "refusals";
-  before?: number | undefined;
-  revision?: number;
-  limit?: number;
+  kind: AuditKind;
+  text: string;
+  before: string | null;
+  limit: number;
 }
 
-export function audit(connection: Connection, filter: AuditFilter, signal?: AbortSignal): Promise<AuditPage> {
-  const { kind, before, revision, limit } = filter;
+const PATH = "/v1/audit/search";
+
+/** Searches a part of every member's log. */
+export function searchAudit(
+  connection: Connection,
+  filter: AuditFilter,
+  signal: AbortSignal,
+): Promise<AuditPage> {
+  const { kind, text, before, limit } = filter;
   const query = {
-    kind: kind === undefined ? undefined : bytesFromText(kind),
-    before,
-    revision,
+    kind: bytesFromText(kind),
+    text: bytesFromText(text),
+    before: before === null ? undefined : bytesFromText(before),
     limit,
   };
-  return connection.get("/v1/audit", { query, signal });
+  return connection.get(PATH, { query, signal });
+}
+
+/** Returns the line of the change that created a revision; null = no member that responds has it. */
+export async function lineOfRevision(
+  connection: Connection,
+  revision: number,
+  signal: AbortSignal,
+): Promise<AuditLine | null> {
+  const { lines } = await connection.get<AuditPage>(PATH, { query: { revision }, signal });
+  // The oldest line made the revision. The leader's copy knows less than the receiving member's.
+  return (lines.findLast(({ line }) => !isForwarded(line)) ?? lines.at(-1))?.line ?? null;
 }

@@ -1,9 +1,9 @@
 import { hexFromArray, type Bytes } from "../model/bytes";
-import { NO_ANSWER, Problem, isAbort, noAnswer, problemOf } from "./problem";
+import { isAbort, noAnswer, outcomeUnknown, problemOf, type Problem } from "./problem";
 import { encodeQuery, type Signer, type Unsigned } from "./signer";
 
 /** Longer than a node works on a request (10 s). */
-const TIMEOUT_MS = 15_000;
+export const TIMEOUT_MS = 15_000;
 const ATTEMPTS_MAX = 4;
 /** After this long a read is not tried again: somebody waits to hear what is wrong. */
 const READ_PATIENCE_MS = 5_000;
@@ -75,6 +75,7 @@ export class Connection {
   async #write(request: Unsigned): Promise<Response> {
     request.headers["x-chainfire-nonce"] = nonce();
     let headers = await this.#sign(request);
+    let isInDoubt = false;
     for (let attempt = 1; ; attempt += 1) {
       const outcome = await attemptOf(request, headers);
       if (outcome instanceof Response) return outcome;
@@ -83,9 +84,10 @@ export class Connection {
         headers = await this.#sign(request);
         continue;
       }
-      if (attempt === ATTEMPTS_MAX || !isPassing(outcome.problem)) {
-        throw this.#told(unknownIfSo(outcome.problem));
-      }
+      if (!isPassing(outcome.problem)) throw this.#told(outcome.problem);
+      // That the last attempt was refused says nothing about an earlier one.
+      isInDoubt ||= outcome.problem.isOutcomeUnknown;
+      if (attempt === ATTEMPTS_MAX) throw isInDoubt ? outcomeUnknown() : outcome.problem;
       await pause(outcome.waitMs * attempt);
     }
   }
@@ -120,6 +122,8 @@ async function attemptOf(
   let response: Response;
   try {
     response = await send(request, headers, either);
+    // A response that is cut off is no response.
+    await response.clone().arrayBuffer();
   } catch (thrown) {
     if (isAbort(thrown)) throw thrown;
     return { problem: noAnswer(), waitMs: RETRY_MS, date: null };
@@ -148,14 +152,7 @@ function send(request: Unsigned, headers: Record<string, string>, signal: AbortS
 }
 
 function isPassing(problem: Problem): boolean {
-  return problem.code === NO_ANSWER || problem.code === "OutcomeUnknown" || problem.status === 503;
-}
-
-function unknownIfSo(problem: Problem): Problem {
-  if (problem.code !== NO_ANSWER) return problem;
-  const message =
-    "the node did not respond, so the outcome is unknown; check whether it was applied before you repeat it";
-  return new Problem(0, NO_ANSWER, message);
+  return problem.isOutcomeUnknown || problem.status === 503;
 }
 
 function unsigned(method: string, path: string, { query = {}, body }: Options): Unsigned {

@@ -2,7 +2,7 @@ import type { Bytes } from "../model/bytes";
 import type { Connection } from "./connection";
 import { getPair, type Pair } from "./keys";
 import { Problem } from "./problem";
-import { tree } from "./tree";
+import { spanOf } from "./tree";
 import { watch } from "./watch";
 
 export interface Versions {
@@ -51,7 +51,7 @@ export async function deletionBefore(
   key: Bytes,
   revision: number,
 ): Promise<number | null> {
-  const store = await tree(connection, { prefix: key, separator: "" as Bytes });
+  const store = await spanOf(connection, key);
   const last = Math.min(revision - 1, store.revision);
   const timeout = AbortSignal.timeout(SEARCH_MS);
   let found: number | null = null;

@@ -1,6 +1,8 @@
 import { base64FromBytes, bytesFromBase64, concat, ZERO_BYTE, type Bytes } from "../model/bytes";
 import type { KeyRange } from "../model/ranges";
+import type { ImportedPair } from "../model/transfer";
 import type { Connection } from "./connection";
+import { Problem } from "./problem";
 
 export interface Pair {
   key: Bytes;
@@ -36,7 +38,7 @@ interface WireRange {
 interface WireTxn {
   header: WireHeader;
   succeeded?: boolean;
-  responses?: { response_range?: WireRange }[];
+  responses?: { response_range?: WireRange; response_txn?: WireTxn }[];
 }
 
 export function pairFromWire(wire: WirePair): Pair {
@@ -150,46 +152,83 @@ export async function deleteIfUnchanged(
 }
 
 async function swap(connection: Connection, key: Bytes, modRevision: number, write: object): Promise<Swap> {
-  const one = { key: base64FromBytes(key) };
   const request = {
-    compare: [{ ...one, target: "MOD", result: "EQUAL", mod_revision: String(modRevision) }],
+    compare: [isUnchanged(key, modRevision)],
     success: [write],
-    failure: [{ request_range: one }],
+    failure: [{ request_range: { key: base64FromBytes(key) } }],
   };
-  const response = await connection.post<WireTxn>("/v1/kv/txn", request, true);
+  const response = await writeTxn(connection, request);
+  // Only the response with their value is too long to be kept.
+  if (response === null) return { done: false, theirs: await getPair(connection, key) };
   if (response.succeeded) return { done: true, revision: Number(response.header.revision) };
   const theirs = response.responses?.[0]?.response_range?.kvs?.[0];
   return { done: false, theirs: theirs === undefined ? null : pairFromWire(theirs) };
 }
 
-/** Most operations in a transaction. */
-export const OPERATIONS_MAX = 128;
+function isUnchanged(key: Bytes, modRevision: number): object {
+  return { key: base64FromBytes(key), target: "MOD", result: "EQUAL", mod_revision: String(modRevision) };
+}
 
-/** Reads several ranges at one moment, in their order, and at most `limit` pairs of each. */
-export async function getRanges(
+/** Null: an earlier attempt was applied, but its response was lost and too long for the node to keep. */
+async function writeTxn(connection: Connection, request: object): Promise<WireTxn | null> {
+  try {
+    return await connection.post<WireTxn>("/v1/kv/txn", request, true);
+  } catch (error) {
+    if (error instanceof Problem && error.code === "AnswerNotKept") return null;
+    throw error;
+  }
+}
+
+/** A pair to store, and the revision of the value that it replaces; 0 = there is none. */
+export interface Replacement extends ImportedPair {
+  modRevision: number;
+}
+
+/** Returns the pairs whose value is not the stored one. The node compares, so no value comes back. */
+export async function differing(
   connection: Connection,
-  ranges: KeyRange[],
-  limit: number,
+  pairs: ImportedPair[],
   signal?: AbortSignal,
-): Promise<Pair[][]> {
-  const success = ranges.map((keys) => ({ request_range: { ...wireRange(keys), limit: String(limit) } }));
-  const response = await connection.post<WireTxn>("/v1/kv/txn", { success }, false, signal);
-  return (response.responses ?? []).map(({ response_range: found }) => (found?.kvs ?? []).map(pairFromWire));
+): Promise<Replacement[]> {
+  const success = pairs.map(({ key, value }) => {
+    const one = { key: base64FromBytes(key) };
+    const compare = [{ ...one, target: "VALUE", result: "EQUAL", value: base64FromBytes(value) }];
+    return { request_txn: { compare, failure: [{ request_range: { ...one, keys_only: true } }] } };
+  });
+  const { responses } = await connection.post<WireTxn>("/v1/kv/txn", { success }, false, signal);
+  return pairs.flatMap(({ key, value }, index) => {
+    const compared = responses?.[index]?.response_txn;
+    const stored = compared?.responses?.[0]?.response_range?.kvs?.[0];
+    return compared?.succeeded ? [] : [{ key, value, modRevision: Number(stored?.mod_revision ?? 0) }];
+  });
 }
 
-/** Stores several pairs in one revision. */
-export async function putPairs(
+/** Stores each pair whose key is unchanged; a key keeps its lease. Returns those left with another value. */
+export async function putEachIfUnchanged(
   connection: Connection,
-  pairs: { key: Bytes; value: Bytes }[],
-): Promise<number> {
-  const success = pairs.map(({ key, value }) => ({
-    request_put: { key: base64FromBytes(key), value: base64FromBytes(value) },
-  }));
-  const response = await connection.post<WireTxn>("/v1/kv/txn", { success }, true);
-  return Number(response.header.revision);
+  pairs: Replacement[],
+): Promise<ImportedPair[]> {
+  const success = pairs.map(({ key, value, modRevision }) => {
+    const put = { key: base64FromBytes(key), value: base64FromBytes(value), ignore_lease: modRevision !== 0 };
+    return { request_txn: { compare: [isUnchanged(key, modRevision)], success: [{ request_put: put }] } };
+  });
+  const response = await writeTxn(connection, { success });
+  const unconfirmed = pairs.filter((_, index) => !response?.responses?.[index]?.response_txn?.succeeded);
+  // An earlier attempt may have stored them.
+  return unconfirmed.length === 0 ? [] : differing(connection, unconfirmed);
 }
 
-export async function deleteRange(connection: Connection, keys: KeyRange): Promise<number> {
-  const response = await connection.post<{ deleted?: string }>("/v1/kv/deleterange", wireRange(keys), true);
-  return Number(response.deleted ?? 0);
+/** Deletes a range at once, unless a key was created in it after `revision`. Returns whether it did. */
+export async function deleteUnlessGrown(
+  connection: Connection,
+  keys: KeyRange,
+  revision: number,
+): Promise<boolean> {
+  const request = {
+    compare: [
+      { ...wireRange(keys), target: "CREATE", result: "LESS", create_revision: String(revision + 1) },
+    ],
+    success: [{ request_delete_range: wireRange(keys) }],
+  };
+  return (await connection.post<WireTxn>("/v1/kv/txn", request, true)).succeeded ?? false;
 }

@@ -1,5 +1,7 @@
 import { bytesFromBase64, bytesFromText, type Bytes } from "../model/bytes";
+import { leaseName } from "../model/locks";
 import type { Connection } from "./connection";
+import { Problem } from "./problem";
 
 export interface Lease {
   /** In decimal digits: more than a number holds exactly. */
@@ -49,7 +51,29 @@ export async function grantLease(connection: Connection, ttlSeconds: number): Pr
 }
 
 export async function revokeLease(connection: Connection, id: string): Promise<void> {
-  await connection.post("/v1/lease/revoke", { ID: id }, true);
+  try {
+    await connection.post("/v1/lease/revoke", { ID: id }, true);
+  } catch (error) {
+    if (error instanceof Problem)
+      error.message = error.message.replace(`lease ${id}`, `lease ${leaseName(id)}`);
+    throw error;
+  }
+}
+
+/** Returns the keys of a lease that the user may read; null when the lease has ended. */
+export async function keysOfLease(
+  connection: Connection,
+  id: string,
+  signal?: AbortSignal,
+): Promise<Bytes[] | null> {
+  const request = { ID: id, keys: true };
+  const wire = await connection.post<{ TTL?: string; keys?: string[] }>(
+    "/v1/lease/timetolive",
+    request,
+    false,
+    signal,
+  );
+  return Number(wire.TTL ?? 0) < 0 ? null : (wire.keys ?? []).map(bytesFromBase64);
 }
 
 export interface TimeToLive {

@@ -17,16 +17,27 @@ export class Problem extends Error {
     return this.status === 403 && ["SignatureDoesNotMatch", "SessionEnded"].includes(this.code);
   }
 
+  /** Whether a write may have been applied all the same. */
+  get isOutcomeUnknown(): boolean {
+    return [NO_ANSWER, "OutcomeUnknown"].includes(this.code);
+  }
+
   get isCompacted(): boolean {
     return this.status === 410 || this.code === "Compacted";
   }
 }
 
-export const NO_ANSWER = "NoAnswer";
+const NO_ANSWER = "NoAnswer";
 
 export function noAnswer(): Problem {
   const message = "the node is not responding; check that it is running and reachable from this machine";
   return new Problem(0, NO_ANSWER, message);
+}
+
+export function outcomeUnknown(): Problem {
+  const message =
+    "the node did not confirm the change, so its outcome is unknown; check whether it was applied before you repeat it";
+  return new Problem(0, "OutcomeUnknown", message);
 }
 
 export async function problemOf(response: Response): Promise<Problem> {

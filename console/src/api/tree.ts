@@ -47,6 +47,14 @@ export async function tree(
   return { ...page, entries: page.entries.map(entryFromWire) };
 }
 
+/** The oldest and the newest revision of the store, for whoever may read this one key. */
+export function spanOf(
+  connection: Connection,
+  key: Bytes,
+): Promise<Pick<TreePage, "revision" | "compact_revision">> {
+  return connection.get("/v1/tree", { query: { key } });
+}
+
 function entryFromWire(wire: WireEntry): Entry {
   if ("folder" in wire) return { kind: "folder", name: bytesFromBase64(wire.folder) };
   const { key, bytes, mod_revision: modRevision, version, lease } = wire;

@@ -10,8 +10,8 @@ import { LoadPage } from "../pages/load/LoadPage";
 import { MembersPage } from "../pages/members/MembersPage";
 import { OverviewPage } from "../pages/overview/OverviewPage";
 import { SignInPage } from "../pages/sign-in/SignInPage";
-import { route, type PageName } from "./route";
-import { readCluster, resume, session, signIn, type Cluster } from "./session";
+import { invitation, route, type PageName } from "./route";
+import { close, readCluster, resume, session, signIn, type Cluster } from "./session";
 import { Shell, pagesFor } from "./Shell";
 
 const CONTENT: Record<PageName, () => preact.JSX.Element> = {
@@ -24,19 +24,14 @@ const CONTENT: Record<PageName, () => preact.JSX.Element> = {
   audit: AuditPage,
 };
 
-interface AppProps {
-  /** What the link carried with which the page was opened. */
-  invitation: Invitation | null;
-}
-
-export function App({ invitation }: AppProps) {
+export function App() {
   const [cluster, setCluster] = useState<Cluster | null>(null);
   const [error, setError] = useState<unknown>(null);
   const [round, setRound] = useState(0);
   useEffect(() => {
     setError(null);
-    open(invitation, setCluster).catch(setError);
-  }, [round]);
+    open(invitation.value, setCluster).catch(setError);
+  }, [round, invitation.value]);
   if (session.value === null) {
     if (cluster !== null) return <SignInPage cluster={cluster} refusal={error} />;
     return (
@@ -61,11 +56,12 @@ export function App({ invitation }: AppProps) {
 }
 
 /** Opens a session where none has to be asked for; otherwise the form does. */
-async function open(invitation: Invitation | null, found: (cluster: Cluster) => void): Promise<void> {
+async function open(invited: Invitation | null, found: (cluster: Cluster) => void): Promise<void> {
+  if (invited !== null) close(null);
   const cluster = await readCluster();
   try {
     if (!cluster.authentication) await signIn(cluster, null, false);
-    else if (invitation !== null) await signIn(cluster, invitation, true);
+    else if (invited !== null) await signIn(cluster, invited, true);
     else await resume(cluster);
   } finally {
     found(cluster);

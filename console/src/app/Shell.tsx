@@ -2,12 +2,13 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import { duration } from "../model/words";
-import { Badge } from "../parts/small";
+import { mayDiscard } from "./drafts";
 import { Help, Settings } from "./Help";
 import { useSession } from "./hooks";
 import { PAGES, linkTo, route, type PageName } from "./route";
 import { isRoot, nodeSeconds, signOut, type Session } from "./session";
 import { usePageShortcuts, useShortcuts } from "./shortcuts";
+import { Staleness } from "./Staleness";
 
 const TITLES: Record<PageName, string> = {
   overview: "Overview",
@@ -57,6 +58,7 @@ export function Shell({ page, children }: ShellProps) {
         Skip to the content
       </a>
       <TopBar page={page} pages={pages} onOpen={setOpen} />
+      <Staleness />
       <main ref={main} id="content" tabIndex={-1} class={`page ${page}`} key={route.value.page}>
         {children}
       </main>
@@ -110,7 +112,7 @@ function TopBar({ page, pages, onOpen }: TopBarProps) {
 function confirmSignOut(session: Session): void {
   const isShared = session.prefix !== null;
   if (isShared && !confirm("Signing out ends this link for everyone who has it.")) return;
-  void signOut(session);
+  if (mayDiscard()) void signOut(session);
 }
 
 function nameOf({ who }: Session): string {
@@ -138,5 +140,7 @@ function Ending({ ends }: { ends: number }) {
     return () => clearInterval(timer);
   }, []);
   const left = ends - now;
-  return <Badge tone={left < ENDS_SOON_SECONDS ? "warn" : "plain"}>expires in {duration(left)}</Badge>;
+  return (
+    <span class={left < ENDS_SOON_SECONDS ? "badge warn" : "faint small"}>expires in {duration(left)}</span>
+  );
 }

@@ -1,7 +1,8 @@
+import { signal as reactive } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import type { Connection } from "../api/connection";
-import { isAbort } from "../api/problem";
+import { Problem, isAbort } from "../api/problem";
 import { session, type Session } from "./session";
 
 /** The session of a page that is shown only while there is one. */
@@ -11,15 +12,34 @@ export function useSession(): Session {
   return current;
 }
 
+/** How often a page reads again what it shows, unless it has a reason for another pace. */
+export const REFRESH_MS = 3_000;
+
+/** A refresh that takes longer counts as failed until it succeeds. */
+const OVERDUE_MS = 5_000;
+
+/** When each value was read that is on the screen and cannot be refreshed. */
+export const staleTimes = reactive<readonly Date[]>([]);
+
 export interface Loaded<T> {
   value: T | null;
   error: unknown;
+  /** When the value was read, if it cannot be refreshed. */
+  staleSince: Date | null;
   reload: () => void;
 }
 
+interface LoadState<T> {
+  inputs: readonly unknown[];
+  read: { value: T; at: Date } | null;
+  error: unknown;
+  isStale: boolean;
+}
+
 /**
- * Loads when `inputs` change, and then every `everyMs` while the page is visible. An error keeps the
- * value that was there before, and so does a pause.
+ * Loads when `inputs` change, and then every `everyMs` while the page is visible. A value is only
+ * returned for the inputs that it was loaded for. It stays during a refresh, a pause and a failure;
+ * after a failure, the frame of the page says how old it is.
  */
 export function useLoad<T>(
   load: (connection: Connection, signal: AbortSignal) => Promise<T>,
@@ -28,30 +48,48 @@ export function useLoad<T>(
   isPaused = false,
 ): Loaded<T> {
   const { connection } = useSession();
-  const [state, setState] = useState<{ value: T | null; error: unknown }>({ value: null, error: null });
+  const nothing: LoadState<T> = { inputs, read: null, error: null, isStale: false };
+  const current = (state: LoadState<T>) =>
+    state.inputs.every((input, index) => input === inputs[index]) ? state : nothing;
+  const [state, setState] = useState(nothing);
   const [round, setRound] = useState(0);
   const latest = useRef(load);
   latest.current = load;
-  const loadedFor = useRef<readonly unknown[]>(inputs);
 
   useEffect(() => {
     if (isPaused) return;
     const controller = new AbortController();
-    const isNew = loadedFor.current.some((input, index) => input !== inputs[index]);
-    loadedFor.current = inputs;
-    if (isNew) setState({ value: null, error: null });
-    void repeat(controller.signal, everyMs, async () => {
+    const { signal } = controller;
+    const update = (change: Partial<LoadState<T>>) => {
+      if (!signal.aborted) setState((known) => ({ ...current(known), ...change }));
+    };
+    update({});
+    void repeat(signal, everyMs, async () => {
+      const overdue = setTimeout(() => update({ isStale: true }), OVERDUE_MS);
       try {
-        const value = await latest.current(connection, controller.signal);
-        if (!controller.signal.aborted) setState({ value, error: null });
+        const value = await latest.current(connection, signal);
+        update({ read: { value, at: new Date() }, error: null, isStale: false });
       } catch (error) {
-        if (!controller.signal.aborted && !isAbort(error)) setState(({ value }) => ({ value, error }));
+        if (!isAbort(error)) update({ error, isStale: true });
+        // Each repetition of a refused request would be a line in the audit log.
+        if (error instanceof Problem && error.status === 403) controller.abort();
+      } finally {
+        clearTimeout(overdue);
       }
     });
     return () => controller.abort();
   }, [connection, round, everyMs, isPaused, ...inputs]);
 
-  return { ...state, reload: () => setRound((number) => number + 1) };
+  const { read, error, isStale } = current(state);
+  const staleSince = isStale && read !== null ? read.at : null;
+  useEffect(() => {
+    if (staleSince === null) return;
+    staleTimes.value = [...staleTimes.peek(), staleSince];
+    return () => {
+      staleTimes.value = staleTimes.peek().filter((at) => at !== staleSince);
+    };
+  }, [staleSince]);
+  return { value: read?.value ?? null, error, staleSince, reload: () => setRound((number) => number + 1) };
 }
 
 async function repeat(signal: AbortSignal, everyMs: number, work: () => Promise<void>): Promise<void> {
@@ -79,7 +117,9 @@ export function whileVisible(signal: AbortSignal): AbortSignal {
 
 export interface Action {
   /** Runs it; `true` when it went well. */
-  run: (work: () => Promise<void>) => Promise<boolean>;
+  run: (work: (signal: AbortSignal) => Promise<void>) => Promise<boolean>;
+  /** Aborts the signal of the running work, as leaving the page does. */
+  stop: () => void;
   isBusy: boolean;
   error: unknown;
   clear: () => void;
@@ -89,20 +129,24 @@ export interface Action {
 export function useAction(): Action {
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<unknown>(null);
-  const run = async (work: () => Promise<void>): Promise<boolean> => {
+  const running = useRef<AbortController | null>(null);
+  const stop = () => running.current?.abort();
+  useEffect(() => stop, []);
+  const run: Action["run"] = async (work) => {
+    running.current = new AbortController();
     setBusy(true);
     setError(null);
     try {
-      await work();
+      await work(running.current.signal);
       return true;
     } catch (thrown) {
-      setError(thrown);
+      if (!isAbort(thrown)) setError(thrown);
       return false;
     } finally {
       setBusy(false);
     }
   };
-  return { run, isBusy, error, clear: () => setError(null) };
+  return { run, stop, isBusy, error, clear: () => setError(null) };
 }
 
 export function useDebounced<T>(value: T, ms: number): T {

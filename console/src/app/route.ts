@@ -1,6 +1,8 @@
 import { signal } from "@preact/signals";
 
 import { bytesFromPercent, percentFromBytes, type Bytes } from "../model/bytes";
+import { readInvitation, type Invitation } from "../model/fragment";
+import { mayDiscard } from "./drafts";
 
 export const PAGES = ["overview", "load", "keys", "leases", "members", "access", "audit"] as const;
 export type PageName = (typeof PAGES)[number];
@@ -32,10 +34,18 @@ export function linkTo(page: PageName, parameters: RouteParameters = {}): string
   return query === "" ? `#/${page}` : `#/${page}?${query}`;
 }
 
+/** What the last link carried. Its secret must not stay in the address bar, nor in the history. */
+export const invitation = signal<Invitation | null>(readInvitation(location.hash));
+if (invitation.peek() !== null) history.replaceState(null, "", location.pathname);
+
 export const route = signal<Route>(readRoute(location.hash));
 
-addEventListener("hashchange", () => {
-  route.value = readRoute(location.hash);
+addEventListener("hashchange", ({ oldURL }) => {
+  // A link that is opened in a tab with this page changes only what is behind `#`.
+  const invited = readInvitation(location.hash);
+  if (invited !== null) invitation.value = invited;
+  if (invited === null && mayDiscard()) route.value = readRoute(location.hash);
+  else history.replaceState(null, "", oldURL);
 });
 
 export function go(page: PageName, parameters: RouteParameters = {}): void {

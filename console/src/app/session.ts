@@ -2,12 +2,13 @@ import { signal } from "@preact/signals";
 
 import { endSession, whoAmI, type WhoAmI } from "../api/access";
 import { nodes } from "../api/cluster";
-import { Connection } from "../api/connection";
+import { Connection, TIMEOUT_MS } from "../api/connection";
 import { Problem, messageOf, noAnswer, problemOf } from "../api/problem";
 import { Signer, deriveSession, type Credentials } from "../api/signer";
 import type { Bytes } from "../model/bytes";
 import type { Invitation } from "../model/fragment";
 import { isAllowed, readableParts, type Access, type KeyRange } from "../model/ranges";
+import type { RequestLimits } from "../model/transfer";
 import { duration, moment } from "../model/words";
 import { preferences } from "./preferences";
 
@@ -16,6 +17,8 @@ export interface Cluster {
   authentication: boolean;
   /** The node's own address, when the page came through a forwarded port. */
   authority?: string;
+  deployment: "serve" | "serve-tls" | "etcd";
+  limits: RequestLimits;
 }
 
 export interface Session {
@@ -53,7 +56,10 @@ export function nodeSeconds(): number {
 }
 
 export async function readCluster(): Promise<Cluster> {
-  const response = await fetch("/ui/cluster.json", { cache: "no-store" }).catch(() => {
+  const response = await fetch("/ui/cluster.json", {
+    cache: "no-store",
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  }).catch(() => {
     throw noAnswer();
   });
   if (!response.ok) throw await problemOf(response);
@@ -76,7 +82,6 @@ export async function signIn(cluster: Cluster, entry: Invitation | null, isKept:
   farewell.value = null;
   session.value = { connection, cluster, who, ends: entry?.ends ?? null, prefix: entry?.prefix ?? null };
   startTimers();
-  if (who !== null && !who.isKnown) void learnWho(connection);
 }
 
 function connect(cluster: Cluster, entry: Invitation | null): Connection {
@@ -91,7 +96,6 @@ function connect(cluster: Cluster, entry: Invitation | null): Connection {
 }
 
 const IDENTIFY_MS = 2_000;
-const IDENTIFY_AGAIN_MS = 5_000;
 
 /**
  * Asks who signs. Without a quorum the cluster cannot say, and then the overview is needed most: a
@@ -108,19 +112,13 @@ async function identify(connection: Connection, id: string): Promise<WhoAmI> {
   return Promise.race([known, stranger().catch(() => known)]);
 }
 
-/** Asks again until the cluster can say who signs, or the session is over. */
-async function learnWho(connection: Connection): Promise<void> {
-  while (session.peek()?.connection === connection) {
-    try {
-      const who = await whoAmI(connection);
-      const current = session.peek();
-      if (current?.connection === connection) session.value = { ...current, who };
-      return;
-    } catch {
-      // The pages show what is wrong with the cluster.
-      await new Promise((resolve) => setTimeout(resolve, IDENTIFY_AGAIN_MS));
-    }
-  }
+/** Reads the user's permissions again. They may have changed, or been unknown for lack of a quorum. */
+export async function refreshWho(connection: Connection): Promise<void> {
+  if (session.peek()?.who == null) return;
+  const who = await whoAmI(connection);
+  const current = session.peek();
+  if (current?.connection !== connection) return;
+  if (JSON.stringify(who) !== JSON.stringify(current.who)) session.value = { ...current, who };
 }
 
 /** Continues the session that this tab had before a reload, unless it is over. */
@@ -155,7 +153,8 @@ function leave(left: Leaving, reason: string): void {
   else close(reason);
 }
 
-function close(reason: string): void {
+/** Forgets the session in this page only. */
+export function close(reason: string | null): void {
   sessionStorage.removeItem(STORED_AS);
   clearInterval(timer);
   farewell.value = reason;

@@ -42,6 +42,8 @@ export interface EditorOptions {
   language: Language;
   /** What a screen reader calls it. */
   label: string;
+  /** Takes the focus when it is mounted. */
+  hasFocus?: boolean;
   /** Left out: it can only be read. */
   onChange?: ((text: string) => void) | undefined;
 }
@@ -211,6 +213,6 @@ export function mount(host: HTMLElement, options: EditorOptions): () => void {
       ],
     }),
   });
-  if (options.onChange !== undefined) view.focus();
+  if (options.hasFocus) view.focus();
   return () => view.destroy();
 }

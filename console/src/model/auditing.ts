@@ -1,16 +1,26 @@
-import type { AuditLine } from "../api/audit";
+import type { AuditLine, AuditPage } from "../api/audit";
 
-/** Whether a line has the text anywhere, in whatever case. */
-export function hasText(line: AuditLine, text: string): boolean {
-  const wanted = text.trim().toLowerCase();
-  return wanted === "" || Object.values(line).some((field) => String(field).toLowerCase().includes(wanted));
+/** Whether it is the leader's copy of a write that another member received. */
+export function isForwarded({ key_id: keyId }: AuditLine): boolean {
+  return keyId === "@peer";
+}
+
+/** Who made a change. A leader's copy has no name for a client that `chainfire etcd` trusts. */
+export function authorOf(line: AuditLine): string {
+  return !line.user || (isForwarded(line) && line.user === "@anyone") ? "unknown" : line.user;
+}
+
+/** Adds the next step of a search. It omits the members that have failed or reached their first line. */
+export function continued(earlier: AuditPage, next: AuditPage): AuditPage {
+  const members = earlier.members.map((member) => next.members.find(({ id }) => id === member.id) ?? member);
+  return { ...next, members, lines: [...earlier.lines, ...next.lines] };
 }
 
 /** The name of an action or a reason for people: `role_grant` and `RoleGrant` are "role grant". */
 export function nameInWords(name: string): string {
   return name
     .replace(/([a-z])([A-Z])/g, "$1 $2")
-    .replace(/_/g, " ")
+    .replaceAll("_", " ")
     .toLowerCase();
 }
 

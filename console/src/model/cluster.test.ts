@@ -2,10 +2,9 @@ import { describe, expect, it } from "vitest";
 
 import type { Role, User } from "../api/access";
 import type { ClusterNode, Join, NodeStatus, Sample } from "../api/cluster";
-import type { Pair } from "../api/keys";
 import type { Bytes } from "./bytes";
 import { joinInWords } from "./joins";
-import { leaseName, lockNames, queueOf } from "./locks";
+import { leaseName } from "./locks";
 import { lagOf } from "./progress";
 import { quorumAfter, quorumInWords, quorumNow } from "./quorum";
 import { keysWithPrefix, oneKey } from "./ranges";
@@ -86,23 +85,7 @@ it("rates of nodes are added, and the slowest latency counts", () => {
   ]);
 });
 
-it("who came first holds a lock, and the others wait in their order", () => {
-  const lease = (id: string, keys: string[]) => ({
-    id,
-    ttlSeconds: 1,
-    grantedSeconds: 1,
-    keys: keys as Bytes[],
-    hasMoreKeys: false,
-  });
-  expect(lockNames([lease("255", ["backup/ff", "web/a"]), lease("16", ["backup/10"])])).toEqual(["backup"]);
-  const pair = (key: string, id: string, createRevision: number) =>
-    ({ key: key as Bytes, lease: id, createRevision, value: "" as Bytes }) as Pair;
-  const queue = queueOf([
-    pair("backup/10", "16", 9),
-    pair("backup/ff", "255", 5),
-    pair("backup/note", "0", 1),
-  ]);
-  expect(queue.map(({ lease: id }) => id)).toEqual(["255", "16"]);
+it("a lease is named as on the command line", () => {
   expect(leaseName("255")).toBe("00000000000000ff");
 });
 

@@ -56,6 +56,7 @@ describe("a range", () => {
     expect(rangeInWords(keysWithPrefix(bytes("web/")))).toBe("web/*");
     expect(rangeInWords(EVERYTHING)).toBe("every key");
     expect(rangeInWords(oneKey(bytes("a")))).toBe("a");
+    expect(rangeInWords(oneKey(bytes("web/*")))).toBe("only “web/*”");
     expect(rangeInWords({ key: bytes("a"), end: bytes("c") })).toBe("a to c");
   });
 

@@ -47,8 +47,8 @@ describe("a report of the load", () => {
 
 describe("a throttle", () => {
   it.each([
-    [{}, "10 requests and 1.0 MiB per second"],
-    [{ requestsPerSecond: 0 }, "1.0 MiB per second"],
+    [{}, "10 requests per second and 1.0 MiB per second of calls above 64 KiB"],
+    [{ requestsPerSecond: 0 }, "1.0 MiB per second of calls above 64 KiB"],
     [{ requestsPerSecond: 1, bytesPerSecond: 0 }, "1 request per second"],
     [{ bytesPerSecond: 0, prefix: "/\xff/" as Bytes }, "10 requests per second under /\\xff/"],
     [{ disconnect: true }, "disconnected"],

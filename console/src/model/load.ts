@@ -114,13 +114,24 @@ export function appliesTo(name: string, { user, address }: Client): boolean {
   return name === user || name === address;
 }
 
+/** A call of up to this size neither waits for a byte rate nor counts towards it. */
+export const SMALL_CALL_BYTES = 64 * 1024;
+
+/** Whether a byte rate would miss a client's average call. */
+export function makesSmallCalls(rates: Rates): boolean {
+  const bytes = Math.max(rates.received_bytes_per_second, rates.sent_bytes_per_second);
+  return bytes <= rates.requests_per_second * SMALL_CALL_BYTES;
+}
+
 export function limitInWords({ disconnect, prefix, requestsPerSecond, bytesPerSecond }: Limit): string {
   if (disconnect) return "disconnected";
   const rates = [
-    ...(requestsPerSecond > 0 ? [count(requestsPerSecond, "request")] : []),
-    ...(bytesPerSecond > 0 ? [size(bytesPerSecond)] : []),
+    ...(requestsPerSecond > 0 ? [`${count(requestsPerSecond, "request")} per second`] : []),
+    ...(bytesPerSecond > 0
+      ? [`${size(bytesPerSecond)} per second of calls above ${size(SMALL_CALL_BYTES)}`]
+      : []),
   ];
-  return `${rates.join(" and ")} per second${prefix === "" ? "" : ` under ${readable(prefix)}`}`;
+  return `${rates.join(" and ")}${prefix === "" ? "" : ` under ${readable(prefix)}`}`;
 }
 
 /** A range whose key was truncated has lost its shape, so only its start is shown. */

@@ -82,11 +82,20 @@ export function contains(range: KeyRange, key: Bytes): boolean {
   return key >= range.key && (end === null || key < end);
 }
 
+/** A grant replaces the permission on the same range, so it has to include that one. */
+export function added(permissions: Permission[], grant: Permission): Permission {
+  const held = permissions.find(({ key, end }) => key === grant.key && end === grant.end);
+  return held === undefined || held.permission === grant.permission
+    ? grant
+    : { ...grant, permission: "readwrite" };
+}
+
 /** A range as people write it: `web/*`, one key, or its two ends. */
 export function rangeInWords(range: KeyRange): string {
   const prefix = prefixOf(range);
   if (prefix === "") return "every key";
   if (prefix !== null) return `${readable(prefix)}*`;
-  if (range.end === "") return readable(range.key);
+  // One key must not look like a prefix or a range.
+  if (range.end === "") return /[* ]/.test(range.key) ? `only “${readable(range.key)}”` : readable(range.key);
   return `${readable(range.key)} to ${range.end === ZERO_BYTE ? "the end" : readable(range.end)}`;
 }

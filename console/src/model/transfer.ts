@@ -15,7 +15,13 @@ export interface ImportedFile {
 
 type Line = ImportedPair & { isLeased: boolean };
 
-const KEY_BYTES_MAX = 1_024;
+/** What one request may contain, as the node reports it. */
+export interface RequestLimits {
+  key_bytes: number;
+  request_bytes: number;
+  txn_operations: number;
+}
+
 const FIELDS = ["key", "value", "lease", "version", "create_revision", "mod_revision"];
 
 export function lineOf({ key, value, lease, version }: Pair): string {
@@ -24,11 +30,11 @@ export function lineOf({ key, value, lease, version }: Pair): string {
 }
 
 /** Reads a file of lines; of two lines with one key the last one counts. Throws with the line's number. */
-export function readLines(text: string): ImportedFile {
+export function readLines(text: string, limits: RequestLimits): ImportedFile {
   const pairs = new Map<Bytes, Line>();
   for (const [index, line] of text.split("\n").entries()) {
     if (line.trim() === "") continue;
-    const pair = readLine(line);
+    const pair = readLine(line, limits);
     if (typeof pair === "string")
       throw new Error(`line ${index + 1} is not a key-value pair: ${pair}; nothing was stored`);
     pairs.delete(pair.key);
@@ -38,7 +44,7 @@ export function readLines(text: string): ImportedFile {
   return { pairs: kept.map(({ key, value }) => ({ key, value })), leased: pairs.size - kept.length };
 }
 
-function readLine(line: string): Line | string {
+function readLine(line: string, limits: RequestLimits): Line | string {
   let fields: Record<string, unknown>;
   try {
     const value: unknown = JSON.parse(line);
@@ -55,19 +61,22 @@ function readLine(line: string): Line | string {
   try {
     const pair = { key: bytesFromBase64(key), value: bytesFromBase64(value), isLeased: lease !== 0 };
     if (pair.key.length === 0) return "its key is empty";
-    return pair.key.length > KEY_BYTES_MAX ? `its key is longer than ${KEY_BYTES_MAX} bytes` : pair;
+    if (pair.key.length > limits.key_bytes) return `its key is longer than ${limits.key_bytes} bytes`;
+    if (pair.key.length + pair.value.length <= limits.request_bytes) return pair;
+    return `its key and value have more than ${limits.request_bytes} bytes`;
   } catch {
     return "its key or its value is not base64";
   }
 }
 
-/** Cuts a list into batches, none with more pairs or more bytes than one request may have. */
-export function batches(pairs: ImportedPair[], pairsMax: number, bytesMax: number): ImportedPair[][] {
-  const result: ImportedPair[][] = [];
-  let batch: ImportedPair[] = [];
+/** Cuts a list into batches that fit a request, in which each key is compared and then used. */
+export function batches<T extends ImportedPair>(pairs: T[], limits: RequestLimits): T[][] {
+  const { txn_operations: pairsMax, request_bytes: bytesMax } = limits;
+  const result: T[][] = [];
+  let batch: T[] = [];
   let bytes = 0;
   for (const pair of pairs) {
-    const size = pair.key.length + pair.value.length;
+    const size = 2 * pair.key.length + pair.value.length;
     if (batch.length > 0 && (batch.length === pairsMax || bytes + size > bytesMax)) {
       result.push(batch);
       batch = [];

@@ -4,9 +4,12 @@ import type { Pair } from "../api/keys";
 import { bytesFromText, type Bytes } from "./bytes";
 import { readInvitation, writeLink } from "./fragment";
 import { merge, resolved } from "./merge";
+import { parsePositive, parseSeconds } from "./numbers";
 import { batches, lineOf, readLines } from "./transfer";
-import { formatOf, hexDump, indentJson } from "./values";
+import { comparedAs, formatOf, hexDump, indentJson } from "./values";
 import { duration, microseconds, size } from "./words";
+
+const LIMITS = { key_bytes: 8, request_bytes: 12, txn_operations: 128 };
 
 const bytes = (text: string) => bytesFromText(text);
 
@@ -77,12 +80,12 @@ describe("an export", () => {
   it("is read back, and the last line with a key counts", () => {
     const permanent = { ...pair, lease: "0" };
     const lines = `${lineOf({ ...permanent, value: "old" as Bytes })}\n${lineOf(permanent)}`;
-    expect(readLines(lines)).toEqual({ pairs: [{ key: pair.key, value: pair.value }], leased: 0 });
+    expect(readLines(lines, LIMITS)).toEqual({ pairs: [{ key: pair.key, value: pair.value }], leased: 0 });
   });
 
   it("is read without the keys that had a lease, which are counted", () => {
     const lines = lineOf(pair) + lineOf({ ...pair, key: "negative" as Bytes, lease: "-1" });
-    expect(readLines(lines)).toEqual({ pairs: [], leased: 2 });
+    expect(readLines(lines, LIMITS)).toEqual({ pairs: [], leased: 2 });
   });
 
   it("names the line that is no pair", () => {
@@ -91,17 +94,21 @@ describe("an export", () => {
       ["[]", "not a JSON object"],
       ['{"key":"aw=="}', "a key and a value"],
       ['{"key":"k!","value":""}', "not base64"],
+      [`{"key":"${btoa("k".repeat(9))}","value":""}`, "longer than 8 bytes"],
+      [`{"key":"aw==","value":"${btoa("v".repeat(12))}"}`, "more than 12 bytes"],
       ['{"key":"","value":""}', "key is empty"],
       ['{"key":"aw==","value":"","lease":"7"}', "lease is not an integer"],
       ['{"key":"aw==","value":"","size":1}', "“size”"],
     ];
-    for (const [line, reason] of table) expect(() => readLines(`\n${line}`), line).toThrow(reason);
-    expect(() => readLines("\n{")).toThrow("line 2");
+    for (const [line, reason] of table) expect(() => readLines(`\n${line}`, LIMITS), line).toThrow(reason);
+    expect(() => readLines("\n{", LIMITS)).toThrow("line 2");
   });
 
   it("is stored in requests that are small enough", () => {
     const pairs = ["aaaa", "bb", "cc", "dd"].map((value) => ({ key: "k" as Bytes, value: value as Bytes }));
-    expect(batches(pairs, 2, 6).map((batch) => batch.length)).toEqual([1, 2, 1]);
+    expect(
+      batches(pairs, { ...LIMITS, txn_operations: 2, request_bytes: 8 }).map((batch) => batch.length),
+    ).toEqual([1, 2, 1]);
   });
 });
 
@@ -135,4 +142,30 @@ it("sizes and times are said in words", () => {
     "1.5 ms",
     "2.0 s",
   ]);
+});
+
+it("a number is accepted as the page prints it", () => {
+  expect(["170,461", " 7 ", "1,2", "0", "1e3", "-1", ""].map(parsePositive)).toEqual([
+    170_461,
+    7,
+    null,
+    null,
+    null,
+    null,
+    null,
+  ]);
+  expect(["60", "60s", "5 m", "1,000s", "2d", "0s", "s", "1w"].map(parseSeconds)).toEqual([
+    60,
+    60,
+    300,
+    1_000,
+    172_800,
+    null,
+    null,
+    null,
+  ]);
+});
+
+it("a difference only in the spaces of JSON is shown", () => {
+  expect(comparedAs("json", bytes('{"a":1}'), bytes('{"a": 1}\r\n'))).toEqual(['{"a":1}', '{"a": 1}\r\n']);
 });

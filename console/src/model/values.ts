@@ -83,6 +83,8 @@ export function shownAs(format: Format, value: Bytes): string {
  */
 export function comparedAs(format: Format, one: Bytes, other: Bytes): [string, string] {
   const whole: [string, string] = [shownAs(format, one), shownAs(format, other)];
+  // Indenting hides a difference in spaces or line ends.
+  if (format === "json" && whole[0] === whole[1] && one !== other) return comparedAs("text", one, other);
   if (languageOf(format) !== "json" || decodeObject(one) === null || decodeObject(other) === null)
     return whole;
   const short: [string, string] = [withoutManagedFields(whole[0]), withoutManagedFields(whole[1])];

@@ -11,7 +11,7 @@ interface DialogProps {
   children: ComponentChildren;
 }
 
-/** The browser's own modal dialog: it holds the focus, and Escape closes it. */
+/** The browser's own modal dialog: it holds the focus. Escape calls `onClose`, which may refuse. */
 export function Dialog({ title, onClose, isWide = false, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   const titleId = useId();
@@ -22,12 +22,25 @@ export function Dialog({ title, onClose, isWide = false, children }: DialogProps
       if (opener instanceof HTMLElement && opener.isConnected) opener.focus();
     };
   }, []);
+  const press = (event: KeyboardEvent) => {
+    if (event.key !== "Escape") return;
+    event.preventDefault();
+    // In the editor, Escape only frees the Tab key.
+    const target = event.composedPath()[0];
+    if (!(target instanceof HTMLElement && target.isContentEditable)) onClose();
+  };
+  // The browser has other ways to close it.
+  const reopen = () => {
+    element.current?.showModal();
+    onClose();
+  };
   return (
     <dialog
       ref={element}
       class={isWide ? "dialog wide" : "dialog"}
       aria-labelledby={titleId}
-      onClose={onClose}
+      onKeyDown={press}
+      onClose={reopen}
     >
       <header class="dialog-head">
         <h2 id={titleId}>{title}</h2>
@@ -50,26 +63,34 @@ interface ConfirmProps {
   action: Action;
   /** There is something to show when it went well; otherwise the dialog closes then. */
   staysOpen?: boolean;
-  onConfirm: () => Promise<void>;
+  /** The work is long, and ends early when its signal is aborted. */
+  canStop?: boolean;
+  onConfirm: (signal: AbortSignal) => Promise<void>;
+  /** Asked before the user closes the dialog. */
+  mayCancel?: () => boolean;
   onClose: () => void;
   children: ComponentChildren;
 }
 
-/** A dialog that does one thing, and says what went wrong. */
+/** A dialog that does one thing, and says what went wrong. It stays open until the outcome is known. */
 export function Confirm(props: ConfirmProps) {
   const { title, verb, isDangerous = false, isReady = true, action, onConfirm, onClose, children } = props;
   const submit = async (event: Event) => {
     event.preventDefault();
     if (isReady && !action.isBusy && (await action.run(onConfirm)) && !props.staysOpen) onClose();
   };
+  const cancel = () => {
+    if (action.isBusy) action.stop();
+    else if (props.mayCancel?.() ?? true) onClose();
+  };
   return (
-    <Dialog title={title} onClose={onClose} isWide={props.isWide ?? false}>
+    <Dialog title={title} onClose={cancel} isWide={props.isWide ?? false}>
       <form onSubmit={submit}>
         <div class="dialog-body">{children}</div>
         <ErrorNotice error={action.error} />
         <footer class="dialog-foot">
-          <button type="button" onClick={onClose}>
-            Cancel
+          <button type="button" disabled={action.isBusy && !props.canStop} onClick={cancel}>
+            {action.isBusy && props.canStop ? "Stop" : props.staysOpen ? "Close" : "Cancel"}
           </button>
           <button class={isDangerous ? "danger" : "primary"} disabled={!isReady || action.isBusy}>
             {action.isBusy ? "Working…" : verb}

@@ -1,11 +1,15 @@
 import type { ComponentChildren } from "preact";
-import { useEffect, useId, useRef } from "preact/hooks";
+import { useEffect, useId, useRef, useState } from "preact/hooks";
+
+import { NO_BYTES, bytesFromText, concat, readable, textFromBytes, type Bytes } from "../model/bytes";
 
 interface TextFieldProps {
   label: string;
   value: string;
   onChange: (value: string) => void;
   hint?: ComponentChildren;
+  /** Why the value is not accepted. It takes the place of the hint. */
+  problem?: string | undefined;
   type?: "text" | "password" | "number" | "search";
   placeholder?: string;
   isMono?: boolean;
@@ -16,7 +20,8 @@ interface TextFieldProps {
 }
 
 export function TextField(props: TextFieldProps) {
-  const { label, value, onChange, hint, type = "text", autoComplete = "off" } = props;
+  const { label, value, onChange, problem, type = "text", autoComplete = "off" } = props;
+  const hint = problem ?? props.hint;
   const id = useId();
   const input = useRef<HTMLInputElement>(null);
   // The attribute works in dialogs, and otherwise only in a page that has just been opened.
@@ -39,16 +44,35 @@ export function TextField(props: TextFieldProps) {
         autoComplete={autoComplete}
         spellcheck={false}
         autoCapitalize="none"
+        aria-invalid={problem !== undefined}
         aria-describedby={hint === undefined ? undefined : `${id}-hint`}
         onInput={(event) => onChange(event.currentTarget.value)}
       />
       {hint !== undefined && (
-        <p id={`${id}-hint`} class="hint">
+        <p id={`${id}-hint`} class={problem === undefined ? "hint" : "hint problem"}>
           {hint}
         </p>
       )}
     </div>
   );
+}
+
+interface KeyFieldProps extends Omit<TextFieldProps, "value" | "onChange"> {
+  initial: Bytes;
+  onChange: (bytes: Bytes) => void;
+}
+
+/** A key or a prefix. If a line of text cannot hold `initial`, that stays, and what is typed follows it. */
+export function KeyField({ initial, onChange, label, ...rest }: KeyFieldProps) {
+  const typable = /[\r\n]/.test(initial) ? null : textFromBytes(initial);
+  const fixed = typable === null ? initial : NO_BYTES;
+  const [text, setText] = useState(typable ?? "");
+  const change = (typed: string) => {
+    setText(typed);
+    onChange(concat(fixed, bytesFromText(typed)));
+  };
+  const whole = fixed === "" ? label : `${label} ${readable(fixed)} and then`;
+  return <TextField {...rest} label={whole} value={text} onChange={change} isMono />;
 }
 
 interface ChoiceProps<T extends string> {

@@ -1,7 +1,7 @@
 // Sizes by prefix, and search in keys and values. Needs the user ann, who may read `config/`.
 import { deepEqual, equal } from "node:assert/strict";
 
-import { go, isAccessible } from "../browser.js";
+import { choose, go, isAccessible } from "../browser.js";
 
 /** More than two pages of the node's. */
 const KEYS = 2_500;
@@ -69,11 +69,6 @@ export async function walk({ nodes, browser, page, check }) {
     await limited.getByRole("row", { name: "big/ 1 23 bytes" }).waitFor();
     await limited.context().close();
   });
-}
-
-async function choose(page, name) {
-  await page.getByText("More", { exact: true }).click();
-  await page.getByRole("button", { name }).click();
 }
 
 async function search(page, text) {

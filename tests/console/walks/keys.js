@@ -1,7 +1,7 @@
 // Keys: making, editing, history, folders, the past, and moving them in and out.
 import { readFile } from "node:fs/promises";
 
-import { go, isAccessible } from "../browser.js";
+import { choose, go, isAccessible } from "../browser.js";
 
 const MANY = 3_000;
 /** How many keys the console reads at once. */
@@ -47,16 +47,11 @@ export async function walk({ nodes, page, check }) {
   await check("many keys are deleted after they were counted", async () => {
     await page.getByLabel("Search keys").fill("");
     await choose(page, "Delete many keys…");
-    await page.getByLabel(`Type ${MANY} to confirm`).fill(String(MANY));
+    await page.getByLabel("Type 3,000 to confirm").fill("3,000");
     await isAccessible(page);
     await page.getByRole("button", { name: "Delete them" }).click();
     await page.getByText("There are no keys here").waitFor();
   });
-}
-
-async function choose(page, name) {
-  await page.getByText("More", { exact: true }).click();
-  await page.getByRole("button", { name }).click();
 }
 
 async function editsWithConflict(nodes, page) {
@@ -79,10 +74,7 @@ async function editsWithConflict(nodes, page) {
     .click();
   await page.getByRole("button", { name: "Review and save" }).click();
   await page.getByRole("button", { name: "Save", exact: true }).click();
-  await page
-    .getByRole("textbox", { name: "Value of" })
-    .getByText("THREE")
-    .waitFor();
+  await page.getByText("written 3 times").waitFor();
   const stored = await nodes.command("get", "config/web/motd");
   if (!stored.endsWith("mine one\ntwo\nTHREE\n"))
     throw new Error(`stored is ${stored}`);
@@ -135,6 +127,9 @@ async function travels(page) {
   await page.getByRole("button", { name: "Compare" }).click();
   await page.getByRole("button", { name: /motd.*changed/ }).click();
   await page.getByRole("textbox", { name: "What changed" }).waitFor();
+  await page
+    .getByRole("button", { name: "Restore the earlier value" })
+    .waitFor();
   await isAccessible(page);
 }
 
@@ -155,6 +150,9 @@ async function movesMany(page) {
   });
   await page.getByText("Skipped: 1 key that had a lease").waitFor();
   await page.getByRole("button", { name: "Store 3,000 keys" }).click();
+  await page.getByText("Finished: 3,000 of 3,000 keys stored").waitFor();
+  await page.keyboard.press("Escape");
+  await page.locator("dialog").waitFor({ state: "detached" });
 
   await page.getByRole("link", { name: "00000" }).focus();
   // The list is read as one scrolls: its end is further away each time.

@@ -10,7 +10,6 @@ const AGENT = `${MARKUP}\xe2\x80\xae\xff${"W".repeat(200)}`;
 const BINARY_PREFIX = `load/<b>\x00\xff${"W".repeat(100)}/`;
 const SHOWN_PREFIX = `load/<b>\\x00\\xff${"W".repeat(100)}/`;
 const LIST = { key: btoa("load/pods/"), range_end: btoa("load/pods0") };
-const REFRESH_MS = 2_000;
 
 const pair = (key, bytes) => ({
   key: btoa(key),
@@ -130,7 +129,9 @@ async function pauses(page) {
   );
   const time = () => page.locator(".refresh time").getAttribute("datetime");
   const pausedAt = await time();
-  await page.waitForTimeout(1.5 * REFRESH_MS);
+  // The frame of the page goes on polling, and less often than the load would.
+  await page.waitForRequest("**/cluster.json");
+  await page.waitForRequest("**/cluster.json");
   equal(await time(), pausedAt);
   await page.keyboard.press("p");
   await page
@@ -149,7 +150,7 @@ async function throttles(page, nodes, list) {
   await isAccessible(page);
   await confirm("Slow");
   await rows(page, "throttles")
-    .getByText(`1.0 MiB per second under ${SHOWN_PREFIX}`)
+    .getByText(`1.0 MiB per second of calls above 64 KiB under ${SHOWN_PREFIX}`)
     .waitFor();
   const stored = JSON.parse(await nodes.command("throttle", "-o", "json"));
   deepEqual(

@@ -3,10 +3,9 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { request } from "node:http";
-import { connect, createServer } from "node:net";
 
 import { go, signIn, until } from "../browser.js";
-import { post, sessionOf } from "../traffic.js";
+import { forward, post, sessionOf } from "../traffic.js";
 
 export async function walk(place) {
   const { nodes, browser, address, check } = place;
@@ -127,12 +126,7 @@ async function reloads(page, user) {
 
 /** Writes a key through a tunnel. Returns the headers of a request that went through it. */
 async function forwards({ nodes, browser, address }, ui) {
-  const tunnel = createServer((near) => {
-    const far = connect(Number(new URL(address).port), "127.0.0.1");
-    near.on("error", () => far.destroy()).pipe(far);
-    far.on("error", () => near.destroy()).pipe(near);
-  });
-  await once(tunnel.listen(0, "127.0.0.1").unref(), "listening");
+  const tunnel = await forward(address);
   const page = await browser.page(
     await ui("--http-endpoint", `localhost:${tunnel.address().port}`),
   );

@@ -119,8 +119,11 @@ async function ends(nodes, browser) {
   await page.getByText(/^expires in \d minutes/).waitFor();
   if (page.url().includes("key="))
     throw new Error("the secret is in the address");
-  await page.clock.install();
-  await page.clock.fastForward("10:01");
+  // The node's clock decides.
+  await page.route("**/cluster.json", async (route) => {
+    const date = new Date(Date.now() + 11 * 60_000).toUTCString();
+    await route.fulfill({ response: await route.fetch(), headers: { date } });
+  });
   await page.getByText("The session has expired").waitFor();
   await page.context().close();
 }

@@ -52,7 +52,9 @@ async function makesUser(page) {
   await page.getByLabel("Prefix").fill("config/");
   await isAccessible(page);
   await page.getByRole("button", { name: "Grant", exact: true }).click();
-  await page.getByText("config/*").waitFor();
+  await page
+    .getByRole("button", { name: "Revoke config/* from web" })
+    .waitFor();
   await isAccessible(page);
   await page.getByRole("link", { name: "Users" }).click();
   await page.getByRole("button", { name: "New user" }).click();

@@ -12,6 +12,8 @@ export interface Wish {
   what: string;
   isDangerous?: boolean;
   change: AccessChange;
+  /** What is offered if the cluster refuses the change. */
+  otherwise?: { verb: string; changes: AccessChange[] };
 }
 
 interface WishDialogProps {
@@ -27,6 +29,11 @@ export function WishDialog({ wish, onChanged, onClose }: WishDialogProps) {
     await changeAccess(connection, wish.change);
     onChanged();
   };
+  const makeOthers = async () => {
+    for (const change of wish.otherwise?.changes ?? []) await changeAccess(connection, change);
+    onChanged();
+    onClose();
+  };
   return (
     <Confirm
       title={wish.title}
@@ -37,6 +44,11 @@ export function WishDialog({ wish, onChanged, onClose }: WishDialogProps) {
       onClose={onClose}
     >
       <p>{wish.what}</p>
+      {action.error !== null && wish.otherwise !== undefined && (
+        <button type="button" onClick={() => void action.run(makeOthers)}>
+          {wish.otherwise.verb}
+        </button>
+      )}
     </Confirm>
   );
 }

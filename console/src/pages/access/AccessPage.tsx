@@ -6,7 +6,7 @@ import {
   type Role,
   type User,
 } from "../../api/access";
-import { useLoad } from "../../app/hooks";
+import { REFRESH_MS, useLoad } from "../../app/hooks";
 import { linkTo, route } from "../../app/route";
 import { bytesFromText } from "../../model/bytes";
 import { ErrorNotice, Loading } from "../../parts/notices";
@@ -40,6 +40,7 @@ export function AccessPage() {
         accessKeys(connection, signal),
       ]),
     [],
+    REFRESH_MS,
   );
   const [users = [], roles = [], keys = []] = value ?? [];
   const tables: AccessTables = { users, roles, keys, onChanged: reload };

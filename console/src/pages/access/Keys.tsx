@@ -56,6 +56,7 @@ function KeyRow({ shown: key, onWish, onRotate }: KeyRowProps) {
     <tr>
       <th scope="row">
         <span class="mono">{key.id}</span> {key.id === who?.keyId && <Badge tone="accent">yours</Badge>}
+        {key.isTemporary && key.onlyReads !== null && <Badge tone="accent">read-only link</Badge>}
         {!key.active && <Badge tone="warn">disabled</Badge>}
       </th>
       <td data-label="User">{key.user}</td>

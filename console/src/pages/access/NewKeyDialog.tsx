@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 
-import { createAccessKey, type NewKey } from "../../api/access";
-import { useAction, useSession } from "../../app/hooks";
+import type { NewKey } from "../../api/access";
+import { useAction } from "../../app/hooks";
 import { Confirm, Dialog } from "../../parts/Dialog";
 import { Choice, TextField } from "../../parts/fields";
 import { Command } from "../../parts/small";
+import { useNewKey } from "./useNewKey";
 
 interface NewKeyDialogProps {
   user: string;
@@ -23,7 +24,7 @@ const TIMES = [
 
 /** Makes an access key and shows its secret, this once. */
 export function NewKeyDialog({ user, onChanged, onClose }: NewKeyDialogProps) {
-  const { connection } = useSession();
+  const newKey = useNewKey();
   const [seconds, setSeconds] = useState<string>("0");
   const [networks, setNetworks] = useState("");
   const [made, setMade] = useState<NewKey | null>(null);
@@ -35,7 +36,7 @@ export function NewKeyDialog({ user, onChanged, onClose }: NewKeyDialogProps) {
       ...(seconds === "0" ? {} : { endsInSeconds: Number(seconds) }),
       ...(named.length === 0 ? {} : { networks: named }),
     };
-    setMade(await createAccessKey(connection, wish));
+    setMade(await newKey.create(wish));
     onChanged();
   };
   if (made !== null) return <Made made={made} onClose={onClose} />;
@@ -61,6 +62,7 @@ export function NewKeyDialog({ user, onChanged, onClose }: NewKeyDialogProps) {
         hint="For example 10.1.0.0/16. Separate several with commas."
         isMono
       />
+      {newKey.notice}
     </Confirm>
   );
 }

@@ -1,9 +1,16 @@
 import { useState } from "preact/hooks";
 
-import { grantPermission, revokePermission, type Role } from "../../api/access";
+import { grantPermission, revokePermission, roles as readRoles, type Role } from "../../api/access";
 import { useAction, useSession } from "../../app/hooks";
 import { bytesFromText } from "../../model/bytes";
-import { keysWithPrefix, oneKey, rangeInWords, type KeyRange, type Permission } from "../../model/ranges";
+import {
+  added,
+  keysWithPrefix,
+  oneKey,
+  rangeInWords,
+  type KeyRange,
+  type Permission,
+} from "../../model/ranges";
 import { Confirm } from "../../parts/Dialog";
 import { Choice, TextField } from "../../parts/fields";
 import { Empty, ErrorNotice } from "../../parts/notices";
@@ -54,7 +61,7 @@ export function Roles({ roles, onChanged }: AccessTables) {
         </article>
       ))}
       {open?.kind === "add" && <AddDialog kind="role" {...shared} />}
-      {open?.kind === "grant" && <Grant role={open.role} {...shared} />}
+      {open?.kind === "grant" && <Grant role={open.role} roles={roles} {...shared} />}
       {open?.kind === "remove" && (
         <WishDialog
           wish={{
@@ -108,29 +115,35 @@ function Permissions({ role, onChanged }: { role: Role; onChanged: () => void })
 
 interface GrantProps {
   role: string;
+  roles: Role[];
   onChanged: () => void;
   onClose: () => void;
 }
 
-function Grant({ role, onChanged, onClose }: GrantProps) {
+function Grant({ role, roles, onChanged, onClose }: GrantProps) {
   const { connection } = useSession();
   const [permission, setPermission] = useState<Permission["permission"]>("read");
-  const [kind, setKind] = useState<"prefix" | "key">("prefix");
+  const [kind, setKind] = useState<"prefix" | "key" | "all">("prefix");
   const [name, setName] = useState("");
   const action = useAction();
+  const bytes = bytesFromText(kind === "all" ? "" : name);
+  const wanted = { permission, ...(kind === "key" ? oneKey(bytes) : keysWithPrefix(bytes)) };
+  const resultIn = (all: Role[]) =>
+    added(all.find((known) => known.name === role)?.permissions ?? [], wanted);
+  const result = resultIn(roles);
+  const isReady = kind === "all" || name !== "";
   const grant = async () => {
-    const bytes = bytesFromText(name);
-    await grantPermission(connection, role, {
-      permission,
-      ...(kind === "prefix" ? keysWithPrefix(bytes) : oneKey(bytes)),
-    });
+    const isAsShown = resultIn(await readRoles(connection)).permission === result.permission;
+    if (isAsShown) await grantPermission(connection, role, result);
     onChanged();
+    if (!isAsShown)
+      throw new Error("this role has just been changed, so nothing was granted; check the result again");
   };
   return (
     <Confirm
       title={`Grant permission to ${role}`}
       verb="Grant"
-      isReady={kind === "prefix" || name !== ""}
+      isReady={isReady}
       action={action}
       onConfirm={grant}
       onClose={onClose}
@@ -151,16 +164,16 @@ function Grant({ role, onChanged, onClose }: GrantProps) {
         options={[
           ["prefix", "every key that starts with"],
           ["key", "one key"],
+          ["all", "every key of the store"],
         ]}
         onChange={setKind}
       />
-      <TextField
-        label={kind === "prefix" ? "Prefix" : "Key"}
-        value={name}
-        onChange={setName}
-        placeholder={kind === "prefix" ? "every key" : ""}
-        isMono
-      />
+      {kind !== "all" && (
+        <TextField label={kind === "prefix" ? "Prefix" : "Key"} value={name} onChange={setName} isMono />
+      )}
+      <p role="status">
+        {isReady && `Afterwards, ${role} ${VERBS[result.permission]} ${rangeInWords(result)}`}
+      </p>
     </Confirm>
   );
 }

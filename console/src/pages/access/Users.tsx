@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 
-import { changeAccess, type Role, type User } from "../../api/access";
+import { changeAccess, type AccessKey, type Role, type User } from "../../api/access";
 import { useAction, useSession } from "../../app/hooks";
 import { Confirm } from "../../parts/Dialog";
 import { Check } from "../../parts/fields";
@@ -40,7 +40,7 @@ export function Users({ users, roles, keys, onChanged }: AccessTables) {
               <UserRow
                 key={user.name}
                 user={user}
-                keys={keys.filter((key) => key.user === user.name && !key.isTemporary).length}
+                keys={keys.filter((key) => key.user === user.name)}
                 onOpen={setOpen}
               />
             ))}
@@ -57,8 +57,7 @@ export function Users({ users, roles, keys, onChanged }: AccessTables) {
 
 interface UserRowProps {
   user: User;
-  /** How many there are that do not end. */
-  keys: number;
+  keys: AccessKey[];
   onOpen: (dialog: Open) => void;
 }
 
@@ -69,7 +68,7 @@ function UserRow({ user, keys, onOpen }: UserRowProps) {
         {user.name} {!user.active && <Badge tone="warn">disabled</Badge>}
       </th>
       <td data-label="Roles">{user.roles.join(", ") || <span class="faint">none</span>}</td>
-      <td data-label="Access keys">{keys}</td>
+      <td data-label="Access keys">{keys.length}</td>
       <td class="right actions">
         <button
           type="button"
@@ -91,7 +90,7 @@ function UserRow({ user, keys, onOpen }: UserRowProps) {
           type="button"
           class="quiet"
           aria-label={`${user.active ? "Disable" : "Enable"} ${user.name}`}
-          onClick={() => onOpen({ kind: "wish", wish: activityWish(user) })}
+          onClick={() => onOpen({ kind: "wish", wish: activityWish(user, keys) })}
         >
           {user.active ? "Disable" : "Enable"}
         </button>
@@ -108,7 +107,7 @@ function UserRow({ user, keys, onOpen }: UserRowProps) {
   );
 }
 
-function activityWish({ name, active }: User): Wish {
+function activityWish({ name, active }: User, keys: AccessKey[]): Wish {
   if (!active) {
     return {
       title: `Enable ${name}`,
@@ -124,6 +123,11 @@ function activityWish({ name, active }: User): Wish {
     what,
     isDangerous: true,
     change: { change: "disable-user", user: name },
+    // Read-only mode freezes the users, but not their access keys.
+    otherwise: {
+      verb: "Disable only their access keys; a password or certificate still works",
+      changes: keys.map(({ id }) => ({ change: "disable-key", id })),
+    },
   };
 }
 

@@ -1,18 +1,17 @@
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
-import type { Connection } from "../../api/connection";
-import { audit, type AuditLine } from "../../api/audit";
-import { useLoad } from "../../app/hooks";
+import { searchAudit, type AuditKind, type AuditLine, type AuditPage as Found } from "../../api/audit";
+import { REFRESH_MS, useDebounced, useLoad } from "../../app/hooks";
 import { linkTo } from "../../app/route";
-import { nameInWords, hasText, isOfStore } from "../../model/auditing";
+import { authorOf, continued, isForwarded, isOfStore, nameInWords } from "../../model/auditing";
 import { count, number } from "../../model/words";
 import { Segments } from "../../parts/fields";
 import { Empty, ErrorNotice, Loading } from "../../parts/notices";
 import { Badge, Time } from "../../parts/small";
+import { usePages } from "../../parts/usePages";
 
 const LINES = 100;
-const PAGES_MAX = 20;
-const REFRESH_MS = 5_000;
+const TYPING_MS = 300;
 
 const KINDS = [
   ["changes", "Changes"],
@@ -20,83 +19,105 @@ const KINDS = [
   ["refusals", "Refusals"],
 ] as const;
 
-type Kind = (typeof KINDS)[number][0];
-
-const NOTHING: Record<Kind, string> = {
-  changes: "Nothing was changed yet",
-  administration: "No user, role, access key or member was changed yet",
-  refusals: "Nothing was refused",
-};
-
-function foundInWords(found: number, read: number): string {
-  return found === read ? count(read, "line") : `${number(found)} of ${count(read, "line")}`;
-}
-
 export function AuditPage() {
-  const [kind, setKind] = useState<Kind>("changes");
-  const [pages, setPages] = useState(1);
-  const [text, setText] = useState("");
-  const { value, error } = useLoad(
-    (connection, signal) => readPages(connection, kind, pages, signal),
-    [kind, pages],
-    // Only its end is followed; who reads further back is not disturbed.
-    pages === 1 ? REFRESH_MS : 0,
-  );
-  const choose = (chosen: Kind) => {
-    setKind(chosen);
-    setPages(1);
-  };
-  const found = value?.lines.filter((line) => hasText(line, text)) ?? [];
+  const [kind, setKind] = useState<AuditKind>("changes");
+  const [typed, setTyped] = useState("");
+  const text = useDebounced(typed, TYPING_MS).trim();
   return (
     <>
       <header class="page-head">
         <h1>Audit</h1>
-        <p class="faint">
-          The changes that this node received, and the requests that it refused. Each node has its own audit
-          log.
-        </p>
+        <p class="faint">The changes that the members received, and the requests that they refused.</p>
       </header>
       <div class="toolbar-row">
-        <Segments label="Show" value={kind} options={KINDS} onChange={choose} />
+        <Segments label="Show" value={kind} options={KINDS} onChange={setKind} />
         <input
           type="search"
-          value={text}
-          placeholder="User, key, action…"
+          value={typed}
+          placeholder="User, key, action, revision…"
           aria-label="Show only lines with this text"
-          onInput={(event) => setText(event.currentTarget.value)}
+          onInput={(event) => setTyped(event.currentTarget.value)}
         />
-        <span class="faint" role="status">
-          {value !== null && foundInWords(found.length, value.lines.length)}
-        </span>
       </div>
-      <ErrorNotice error={error} />
-      {value === null && error === null && <Loading what="the audit log" />}
-      {value !== null && found.length === 0 && (
-        <Empty title={text === "" ? NOTHING[kind] : "No loaded line contains this text"} />
-      )}
-      {found.length > 0 && <Lines lines={found} />}
-      {value?.before != null && pages < PAGES_MAX && (
-        <button type="button" onClick={() => setPages(pages + 1)}>
-          Load older lines
-        </button>
-      )}
+      <Search key={`${kind} ${text}`} kind={kind} text={text} />
     </>
   );
 }
 
-async function readPages(connection: Connection, kind: Kind, pages: number, signal: AbortSignal) {
-  const lines: AuditLine[] = [];
-  let before: number | null = null;
-  for (let page = 0; page < pages; page += 1) {
-    const found = await audit(connection, { kind, limit: LINES, before: before ?? undefined }, signal);
-    lines.push(...found.lines);
-    before = found.before;
-    if (before === null) break;
-  }
-  return { lines, before };
+/** Takes step after step until it has a page of lines, or the logs end. */
+function Search({ kind, text }: { kind: AuditKind; text: string }) {
+  const { after: previous, buttons } = usePages<Found>("lines");
+  const [partial, setPartial] = useState<Found | null>(null);
+  const { value, error, reload } = useLoad(
+    async (connection, signal) => {
+      let found = previous === undefined ? null : { ...previous, lines: [] as Found["lines"] };
+      do {
+        const limit = LINES - (found?.lines.length ?? 0);
+        const step = await searchAudit(
+          connection,
+          { kind, text, before: found?.before ?? null, limit },
+          signal,
+        );
+        found = found === null ? step : continued(found, step);
+        setPartial(found);
+      } while (found.before !== null && found.lines.length < LINES);
+      return found;
+    },
+    [previous],
+    // Only the end of the logs is followed: a search may read all of them.
+    previous === undefined && text === "" ? REFRESH_MS : 0,
+  );
+  useEffect(() => setPartial(null), [previous]);
+  const shown = value ?? partial;
+  return (
+    <>
+      <ErrorNotice error={error} onRetry={reload} />
+      {shown !== null && <Coverage found={shown} />}
+      {value === null && error === null && <Loading what="the audit logs" />}
+      {value?.lines.length === 0 && <Empty title="The searched logs have no such line" />}
+      {shown !== null && shown.lines.length > 0 && <Lines found={shown} />}
+      {buttons(value?.before == null ? null : value)}
+    </>
+  );
 }
 
-function Lines({ lines }: { lines: AuditLine[] }) {
+/** Which members and which period the lines come from. */
+function Coverage({ found: { lines, members, reached_ms: reached } }: { found: Found }) {
+  const searched = members.filter(({ error }) => error === null);
+  return (
+    <div role="status">
+      <p class="faint">
+        {count(lines.length, "line")}. Searched {searched.length} of {count(members.length, "member")}:
+        {searched.map(({ id, name, oldest_ms: oldest }) => (
+          <span key={id}>
+            {" "}
+            {name} <Reach oldest={oldest} reached={reached ?? 0} />
+          </span>
+        ))}
+      </p>
+      {members
+        .filter(({ error }) => error !== null)
+        .map(({ id, name, error }) => (
+          <p key={id} class="notice warn">
+            The lines of {name} are missing: {error}.
+          </p>
+        ))}
+    </div>
+  );
+}
+
+function Reach({ oldest, reached }: { oldest: number | null; reached: number }) {
+  if (oldest === null) return <>has no lines.</>;
+  return (
+    <>
+      back to <Time at={new Date(Math.max(oldest, reached))} />
+      {oldest >= reached && ", where its log begins"}.
+    </>
+  );
+}
+
+function Lines({ found: { lines, members } }: { found: Found }) {
+  const names = new Map(members.map(({ id, name }) => [id, name]));
   return (
     <div class="table-box">
       <table class="cards audit-lines">
@@ -111,20 +132,21 @@ function Lines({ lines }: { lines: AuditLine[] }) {
               Revision
             </th>
             <th scope="col">From</th>
+            <th scope="col">Member</th>
           </tr>
         </thead>
         <tbody>
-          {lines.map((line, index) => (
+          {lines.map(({ member, line }, index) => (
             <tr key={`${line.time} ${line.request_id} ${index}`}>
               <td data-label="Time">
                 <Time at={new Date(line.time)} />
               </td>
-              <td data-label="User" title={line.key_id}>
-                {line.user || <span class="faint">unknown</span>}
+              <td data-label="User">
+                {authorOf(line)} {!isForwarded(line) && <div class="faint small mono">{line.key_id}</div>}
               </td>
               <td data-label="Action">{nameInWords(line.action)}</td>
               <td data-label="Target" class="mono target">
-                {line.target}
+                <Target text={line.target ?? ""} />
               </td>
               <td data-label="Outcome">
                 <Outcome line={line} />
@@ -137,13 +159,26 @@ function Lines({ lines }: { lines: AuditLine[] }) {
                 )}
               </td>
               <td data-label="From" class="mono faint">
-                {line.peer}
+                {isForwarded(line) ? "another member" : line.peer}
               </td>
+              <td data-label="Member">{names.get(member)}</td>
             </tr>
           ))}
         </tbody>
       </table>
     </div>
+  );
+}
+
+const TARGET_SHOWN = 200;
+
+/** A transaction may have written a hundred keys. */
+function Target({ text }: { text: string }) {
+  if (text.length <= TARGET_SHOWN) return <>{text}</>;
+  return (
+    <details>
+      <summary>{text.slice(0, TARGET_SHOWN)}…</summary>…{text.slice(TARGET_SHOWN)}
+    </details>
   );
 }
 
@@ -158,7 +193,7 @@ function Outcome({ line: { decision, reason, outcome, times } }: { line: AuditLi
     );
   }
   return outcome === "ok" ? (
-    <span class="faint">done</span>
+    <span class="faint">ok</span>
   ) : (
     <Badge tone="warn">{nameInWords(outcome ?? "unknown")}</Badge>
   );

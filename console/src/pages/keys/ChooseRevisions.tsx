@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { useSession } from "../../app/hooks";
 import { linkTo } from "../../app/route";
 import { isRoot } from "../../app/session";
+import { parsePositive, revisionProblem } from "../../model/numbers";
 import { number } from "../../model/words";
 import { Dialog } from "../../parts/Dialog";
 import { TextField } from "../../parts/fields";
@@ -14,11 +15,6 @@ interface ChooseRevisionsProps {
   newest: number;
   onChoose: (change: Partial<Pick<Place, "at" | "compared" | "key">>) => void;
   onClose: () => void;
-}
-
-function revisionOf(text: string): number | null {
-  const revision = Number(text);
-  return /^\d+$/.test(text.trim()) && revision > 0 ? revision : null;
 }
 
 /** Leads into the past: the whole store at a revision, or what changed between two. */
@@ -33,8 +29,9 @@ export function ChooseRevisions({ place, newest, onChoose, onClose }: ChooseRevi
     onChoose(change);
     onClose();
   };
-  const [past, first, last] = [revisionOf(at), revisionOf(from), revisionOf(to)];
+  const [past, first, last] = [parsePositive(at), parsePositive(from), parsePositive(to)];
   const compared = first === null || last === null || first >= last ? null : { from: first, to: last };
+  const isReversed = first !== null && last !== null && first >= last;
   return (
     <Dialog title="Revisions" onClose={onClose}>
       <div class="dialog-body">
@@ -50,7 +47,7 @@ export function ChooseRevisions({ place, newest, onChoose, onClose }: ChooseRevi
         </p>
         <form class="panel" onSubmit={choose(past === null ? null : { at: past, compared: null })}>
           <h3>See the store as it was</h3>
-          <TextField label="At revision" value={at} onChange={setAt} hasFocus />
+          <TextField label="At revision" value={at} onChange={setAt} problem={revisionProblem(at)} hasFocus />
           <button class="primary" disabled={past === null}>
             View revision
           </button>
@@ -58,8 +55,18 @@ export function ChooseRevisions({ place, newest, onChoose, onClose }: ChooseRevi
         <form class="panel" onSubmit={choose(compared === null ? null : { compared, key: null })}>
           <h3>See what changed in this folder</h3>
           <div class="pair">
-            <TextField label="From revision" value={from} onChange={setFrom} />
-            <TextField label="To revision" value={to} onChange={setTo} />
+            <TextField
+              label="From revision"
+              value={from}
+              onChange={setFrom}
+              problem={revisionProblem(from)}
+            />
+            <TextField
+              label="To revision"
+              value={to}
+              onChange={setTo}
+              problem={isReversed ? "It must be later than the first." : revisionProblem(to)}
+            />
           </div>
           <button class="primary" disabled={compared === null}>
             Compare

@@ -2,12 +2,13 @@ import { useMemo, useState } from "preact/hooks";
 
 import type { Connection } from "../../api/connection";
 import { getPair, pages, type Pair } from "../../api/keys";
-import { useLoad } from "../../app/hooks";
+import { useLoad, useSession } from "../../app/hooks";
+import { may } from "../../app/session";
 import { NO_BYTES, readable, type Bytes } from "../../model/bytes";
 import { compare, type Difference } from "../../model/compare";
 import { decodeObject } from "../../model/kubernetes";
 import { Pager } from "../../model/pager";
-import { keysWithPrefix } from "../../model/ranges";
+import { keysWithPrefix, oneKey } from "../../model/ranges";
 import { comparedAs, languageOf, sharedFormat, shownAs } from "../../model/values";
 import { count, number } from "../../model/words";
 import { Code } from "../../parts/Code";
@@ -15,6 +16,7 @@ import { Empty, ErrorNotice, Loading } from "../../parts/notices";
 import { Badge } from "../../parts/small";
 import { VirtualList } from "../../parts/VirtualList";
 import { linkFrom, move, type Place } from "./place";
+import { RestoreDialog } from "./RestoreDialog";
 
 interface ComparisonProps {
   place: Place;
@@ -76,7 +78,9 @@ export function Comparison({ place, compared }: ComparisonProps) {
             />
             <footer class="list-foot faint">{count(differences.length, "difference")}</footer>
           </div>
-          {chosen !== null && <TwoValues name={chosen} from={from} to={to} onClose={() => setChosen(null)} />}
+          {chosen !== null && (
+            <TwoValues key={chosen} name={chosen} from={from} to={to} onClose={() => setChosen(null)} />
+          )}
         </div>
       )}
     </section>
@@ -112,16 +116,17 @@ interface TwoValuesProps {
 }
 
 function TwoValues({ name, from, to, onClose }: TwoValuesProps) {
+  const session = useSession();
+  const [restoring, setRestoring] = useState(false);
+  const [isRestored, setRestored] = useState(false);
   const { value: both, error } = useLoad(
     (connection, signal) =>
-      Promise.all(
-        [from, to].map(
-          async (revision) => (await getPair(connection, name, revision, signal))?.value ?? null,
-        ),
-      ),
+      Promise.all([from, to].map((revision) => getPair(connection, name, revision, signal))),
     [name, from, to],
   );
-  const [before = null, after = null] = both ?? [];
+  const earlier = both?.[0] ?? null;
+  const before = earlier?.value ?? null;
+  const after = both?.[1]?.value ?? null;
   const values = [before, after].filter((value) => value !== null);
   // A custom resource is stored as one long line of JSON.
   const areObjects = values.every((value) => decodeObject(value) !== null);
@@ -145,6 +150,23 @@ function TwoValues({ name, from, to, onClose }: TwoValuesProps) {
           {after === null && <p class="faint">The key was deleted; this was its value.</p>}
           <Code text={text} before={oldText} language={languageOf(format)} label="What changed" />
         </>
+      )}
+      {earlier !== null && may(session, "write", oneKey(name)) && (
+        <div class="value-bar">
+          <span class="grow" role="status">
+            {isRestored && "The earlier value is restored."}
+          </span>
+          <button type="button" class="primary" onClick={() => setRestoring(true)}>
+            Restore the earlier value
+          </button>
+        </div>
+      )}
+      {earlier !== null && restoring && (
+        <RestoreDialog
+          version={earlier}
+          onRestored={() => setRestored(true)}
+          onClose={() => setRestoring(false)}
+        />
       )}
     </section>
   );

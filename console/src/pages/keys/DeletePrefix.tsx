@@ -1,12 +1,13 @@
 import { useState } from "preact/hooks";
 
-import { deleteRange, range } from "../../api/keys";
+import { deleteUnlessGrown, range } from "../../api/keys";
 import { useAction, useDebounced, useLoad, useSession } from "../../app/hooks";
-import { bytesFromText, readable, textFromBytes } from "../../model/bytes";
+import type { Bytes } from "../../model/bytes";
+import { parsePositive } from "../../model/numbers";
 import { keysWithPrefix } from "../../model/ranges";
-import { count } from "../../model/words";
+import { count, number } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
-import { TextField } from "../../parts/fields";
+import { KeyField, TextField } from "../../parts/fields";
 import { ErrorNotice } from "../../parts/notices";
 import type { Place } from "./place";
 
@@ -18,23 +19,35 @@ interface DeletePrefixProps {
 
 const TYPING_MS = 250;
 
-/** Deletes what starts with a prefix, after it was counted and the count was typed. */
+/** Deletes what starts with a prefix, if it has no key beyond those whose count was typed. */
 export function DeletePrefix({ place, onDone, onClose }: DeletePrefixProps) {
   const { connection } = useSession();
-  const [prefix, setPrefix] = useState(textFromBytes(place.folder) ?? readable(place.folder));
+  const [prefix, setPrefix] = useState(place.folder);
   const [typed, setTyped] = useState("");
+  const [round, setRound] = useState(0);
   const action = useAction();
-  const keys = keysWithPrefix(bytesFromText(useDebounced(prefix, TYPING_MS)));
+  const keys = keysWithPrefix(prefix);
+  const isTyping = useDebounced(prefix, TYPING_MS) !== prefix;
   const { value: found, error } = useLoad(
     (client, signal) => range(client, keys, { countOnly: true, signal }),
-    [keys.key, keys.end],
+    [prefix, round],
+    0,
+    isTyping,
   );
   const amount = found?.count ?? 0;
-  const remove = async () => {
-    await deleteRange(connection, keys);
-    onDone();
+  const changePrefix = (changed: Bytes) => {
+    setPrefix(changed);
+    setTyped("");
   };
-  const isReady = amount > 0 && typed.trim() === String(amount);
+  const remove = async () => {
+    if (found !== null && (await deleteUnlessGrown(connection, keys, found.revision))) return onDone();
+    setTyped("");
+    setRound(round + 1);
+    throw new Error(
+      "keys were created here after they were counted, so nothing was deleted; confirm the new count",
+    );
+  };
+  const isReady = parsePositive(typed) === amount;
   return (
     <Confirm
       title="Delete many keys"
@@ -45,11 +58,10 @@ export function DeletePrefix({ place, onDone, onClose }: DeletePrefixProps) {
       onConfirm={remove}
       onClose={onClose}
     >
-      <TextField
+      <KeyField
         label="Delete every key that starts with"
-        value={prefix}
-        onChange={setPrefix}
-        isMono
+        initial={place.folder}
+        onChange={changePrefix}
         hasFocus
       />
       <ErrorNotice error={error} />
@@ -63,7 +75,9 @@ export function DeletePrefix({ place, onDone, onClose }: DeletePrefixProps) {
         </strong>
         {found !== null && amount > 0 && " will be deleted."}
       </p>
-      {amount > 0 && <TextField label={`Type ${amount} to confirm`} value={typed} onChange={setTyped} />}
+      {amount > 0 && (
+        <TextField label={`Type ${number(amount)} to confirm`} value={typed} onChange={setTyped} />
+      )}
     </Confirm>
   );
 }

@@ -2,12 +2,11 @@ import { useState } from "preact/hooks";
 
 import { pages } from "../../api/keys";
 import { useAction, useSession } from "../../app/hooks";
-import { bytesFromText, readable, textFromBytes } from "../../model/bytes";
 import { keysWithPrefix } from "../../model/ranges";
 import { lineOf } from "../../model/transfer";
 import { count, size } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
-import { TextField } from "../../parts/fields";
+import { KeyField } from "../../parts/fields";
 import { download } from "../../parts/small";
 import type { Place } from "./place";
 
@@ -22,15 +21,15 @@ const CHARACTERS_MAX = 256 * 1024 * 1024;
 
 export function ExportDialog({ place, onClose }: ExportDialogProps) {
   const { connection } = useSession();
-  const [prefix, setPrefix] = useState(textFromBytes(place.folder) ?? readable(place.folder));
+  const [prefix, setPrefix] = useState(place.folder);
   const [read, setRead] = useState(0);
   const action = useAction();
-  const write = async () => {
+  const write = async (signal: AbortSignal) => {
     const texts: string[] = [];
     let characters = 0;
     let pairs = 0;
-    const range = keysWithPrefix(bytesFromText(prefix));
-    for await (const page of pages(connection, range, { revision: place.at, limit: PAGE_PAIRS })) {
+    const range = keysWithPrefix(prefix);
+    for await (const page of pages(connection, range, { revision: place.at, limit: PAGE_PAIRS, signal })) {
       const text = page.pairs.map(lineOf).join("");
       texts.push(text);
       characters += text.length;
@@ -46,8 +45,8 @@ export function ExportDialog({ place, onClose }: ExportDialogProps) {
     download("chainfire-export.jsonl", texts, "application/x-ndjson");
   };
   return (
-    <Confirm title="Export" verb="Export" action={action} onConfirm={write} onClose={onClose}>
-      <TextField label="Every key that starts with" value={prefix} onChange={setPrefix} isMono hasFocus />
+    <Confirm title="Export" verb="Export" canStop action={action} onConfirm={write} onClose={onClose}>
+      <KeyField label="Every key that starts with" initial={place.folder} onChange={setPrefix} hasFocus />
       <p class="hint">
         The file has a line of JSON for each key, all read at the same revision. “chainfire import” reads it
         too.

@@ -1,15 +1,16 @@
 import { useEffect, useState } from "preact/hooks";
 
 import { deletionBefore, versionsBefore, type Versions } from "../../api/history";
-import type { Pair } from "../../api/keys";
-import { useAction, useSession } from "../../app/hooks";
-import { NO_BYTES, type Bytes } from "../../model/bytes";
+import { getPair, type Pair } from "../../api/keys";
+import { Problem } from "../../api/problem";
+import { useAction, useLoad, useSession } from "../../app/hooks";
+import type { Bytes } from "../../model/bytes";
 import { comparedAs, formatOf, languageOf, sharedFormat, shownAs } from "../../model/values";
 import { number } from "../../model/words";
 import { Code } from "../../parts/Code";
 import { Segments } from "../../parts/fields";
 import { Empty, ErrorNotice, Loading } from "../../parts/notices";
-import { SaveDialog } from "./SaveDialog";
+import { RestoreDialog } from "./RestoreDialog";
 import { Version } from "./Version";
 import { linkFrom, type Place } from "./place";
 
@@ -26,18 +27,34 @@ interface HistoryProps {
 export type Entry = { kind: "version"; pair: Pair } | { kind: "deletion"; revision: number };
 
 export function History({ name, current, place, canWrite, onChanged }: HistoryProps) {
-  const { entries, end, reading, readMore } = useHistory(name, current);
+  // The list stays while it is read, however often the key is written.
+  const [newest, setNewest] = useState(current);
+  const { entries, end, reading, readMore } = useHistory(name, newest);
+  const [isFollowing, setFollowing] = useState(false);
+  const isBehind = newest?.modRevision !== current?.modRevision;
+  useEffect(() => {
+    if (!isFollowing || !isBehind) return;
+    setNewest(current);
+    setFollowing(false);
+  }, [isFollowing, isBehind]);
   const [chosen, setChosen] = useState<number | null>(null);
   const [restored, setRestored] = useState<Pair | null>(null);
   const versions = entries.flatMap((entry) => (entry.kind === "version" ? [entry.pair] : []));
   const shown = versions.find(({ modRevision }) => modRevision === chosen) ?? versions[0] ?? null;
-  /** Reads the key again; the dialog stays, and shows the difference to what is there now. */
-  const retry = () => {
+  const showRestored = () => {
+    setFollowing(true);
     onChanged();
-    throw new Error("another client changed this key in the meantime; compare again, then save");
   };
   return (
     <div class="history">
+      {isBehind && (
+        <div class="notice slim" role="status">
+          <p>This key was {current === null ? "deleted" : "changed"} after this list was read.</p>
+          <button type="button" onClick={() => setNewest(current)}>
+            Show
+          </button>
+        </div>
+      )}
       <ol class="versions" aria-label="Versions, newest first" hidden={entries.length === 0}>
         {entries.map((entry) =>
           entry.kind === "deletion" ? (
@@ -59,7 +76,7 @@ export function History({ name, current, place, canWrite, onChanged }: HistoryPr
       <ErrorNotice error={reading.error} />
       {!reading.isBusy && <End end={end} isEmpty={entries.length === 0} onMore={readMore} />}
       {shown !== null && (
-        <Difference shown={shown} versions={versions} current={current}>
+        <Difference shown={shown} current={current}>
           <a class="button" href={linkFrom(place, { at: shown.modRevision, view: "value" })}>
             View the store at this revision
           </a>
@@ -71,14 +88,7 @@ export function History({ name, current, place, canWrite, onChanged }: HistoryPr
         </Difference>
       )}
       {restored !== null && (
-        <SaveDialog
-          title={`Restore the value of revision ${number(restored.modRevision)}`}
-          base={current ?? { ...restored, value: NO_BYTES, modRevision: 0 }}
-          value={restored.value}
-          onSaved={onChanged}
-          onConflict={retry}
-          onClose={() => setRestored(null)}
-        />
+        <RestoreDialog version={restored} onRestored={showRestored} onClose={() => setRestored(null)} />
       )}
     </div>
   );
@@ -143,7 +153,6 @@ function End({ end, isEmpty, onMore }: EndProps) {
 
 interface DifferenceProps {
   shown: Pair;
-  versions: Pair[];
   current: Pair | null;
   children: preact.ComponentChildren;
 }
@@ -154,9 +163,16 @@ const AGAINST = [
   ["none", "Value"],
 ] as const;
 
-function Difference({ shown, versions, current, children }: DifferenceProps) {
+function Difference({ shown, current, children }: DifferenceProps) {
   const [against, setAgainst] = useState<"before" | "now" | "none">("before");
-  const previous = versions[versions.indexOf(shown) + 1];
+  const { value: earlier, error } = useLoad(
+    async (connection, signal) => ({
+      pair: shown.version === 1 ? null : await getPair(connection, shown.key, shown.modRevision - 1, signal),
+    }),
+    [shown.modRevision],
+  );
+  const previous = earlier?.pair;
+  const isForgotten = error instanceof Problem && error.isCompacted;
   const other = against === "before" ? previous : against === "now" ? current : null;
   const values = other === null || other === undefined ? [shown.value] : [shown.value, other.value];
   const format = sharedFormat(shown.key, values, formatOf(shown.key, shown.value));
@@ -172,6 +188,10 @@ function Difference({ shown, versions, current, children }: DifferenceProps) {
         <span class="grow" />
         {children}
       </div>
+      {against === "before" && isForgotten && (
+        <p class="faint">The version before this one is compacted, so this is the whole value.</p>
+      )}
+      {against === "before" && !isForgotten && <ErrorNotice error={error} />}
       <Code
         text={against === "now" && before !== undefined ? before : text}
         before={against === "now" && before !== undefined ? text : before}

@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks";
 
-import { OPERATIONS_MAX, getRanges, putPairs } from "../../api/keys";
-import type { Connection } from "../../api/connection";
+import { differing, putEachIfUnchanged, type Replacement } from "../../api/keys";
 import { useAction, useSession } from "../../app/hooks";
-import { oneKey } from "../../model/ranges";
-import { batches, readLines, type ImportedFile, type ImportedPair } from "../../model/transfer";
+import type { Session } from "../../app/session";
+import { batches, readLines, type ImportedPair } from "../../model/transfer";
 import { count, number, size } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
 import { Check } from "../../parts/fields";
@@ -15,50 +14,63 @@ interface ImportDialogProps {
   onClose: () => void;
 }
 
-/** Below what a request may have (1.5 MiB). */
-const BATCH_BYTES_MAX = 1024 * 1024;
 const FILE_BYTES_MAX = 256 * 1024 * 1024;
 const NAMES_SHOWN = 5;
 
 interface Plan {
-  created: ImportedPair[];
-  changed: ImportedPair[];
+  created: Replacement[];
+  changed: Replacement[];
   same: number;
   leased: number;
 }
 
-/** Stores the pairs of a file, after it has said which ones it creates and which it changes. */
+interface Progress {
+  /** How many pairs were stored or skipped. */
+  done: number;
+  /** Another client has written these keys since the preview. */
+  skipped: ImportedPair[];
+  /** How many pairs were sent without a response so far. */
+  unconfirmed: number;
+}
+
+const NOT_BEGUN: Progress = { done: 0, skipped: [], unconfirmed: 0 };
+
+/** Stores the pairs of a file. Each key is written only if it is as the preview found it. */
 export function ImportDialog({ onDone, onClose }: ImportDialogProps) {
-  const { connection } = useSession();
+  const session = useSession();
   const [plan, setPlan] = useState<Plan | null>(null);
   const [overwrites, setOverwrites] = useState(false);
-  const [stored, setStored] = useState(0);
+  const [progress, setProgress] = useState(NOT_BEGUN);
   const action = useAction();
   const pairs = plan === null ? [] : [...plan.created, ...(overwrites ? plan.changed : [])];
-  const choose = async (file: File | undefined) => {
-    setPlan(null);
-    if (file === undefined) return;
-    if (file.size > FILE_BYTES_MAX) {
-      throw new Error(
-        `the file is larger than ${size(FILE_BYTES_MAX)}; use “chainfire import” on the command line`,
-      );
+  const left = pairs.length - progress.done;
+  const choose = (file: File | undefined) =>
+    action.run(async (signal) => {
+      setPlan(null);
+      setProgress(NOT_BEGUN);
+      if (file !== undefined) setPlan(await planOf(session, file, signal));
+    });
+  const store = async (signal: AbortSignal) => {
+    let { done, skipped } = progress;
+    try {
+      for (const batch of batches(pairs.slice(done), session.cluster.limits)) {
+        signal.throwIfAborted();
+        setProgress({ done, skipped, unconfirmed: batch.length });
+        skipped = skipped.concat(await putEachIfUnchanged(session.connection, batch));
+        done += batch.length;
+        setProgress({ done, skipped, unconfirmed: 0 });
+      }
+    } finally {
+      onDone();
     }
-    setPlan(await planOf(connection, readLines(await file.text())));
-  };
-  const store = async () => {
-    let done = 0;
-    for (const batch of batches(pairs, OPERATIONS_MAX, BATCH_BYTES_MAX)) {
-      await putPairs(connection, batch);
-      done += batch.length;
-      setStored(done);
-    }
-    onDone();
   };
   return (
     <Confirm
       title="Import"
-      verb={pairs.length === 0 ? "Store" : `Store ${count(pairs.length, "key")}`}
-      isReady={pairs.length > 0}
+      verb={left === 0 ? "Store" : `Store ${count(left, "key")}`}
+      isReady={left > 0}
+      staysOpen
+      canStop
       action={action}
       onConfirm={store}
       onClose={onClose}
@@ -69,21 +81,43 @@ export function ImportDialog({ onDone, onClose }: ImportDialogProps) {
           id="import-file"
           type="file"
           accept=".jsonl,.ndjson,.json,.txt"
-          onChange={(event) => void action.run(() => choose(event.currentTarget.files?.[0]))}
+          disabled={action.isBusy}
+          onChange={(event) => void choose(event.currentTarget.files?.[0])}
         />
         <p class="hint">“Export” and “chainfire export” write such files.</p>
       </div>
       {plan !== null && <PlanInWords plan={plan} />}
-      {plan !== null && plan.changed.length > 0 && (
+      {plan !== null && plan.changed.length > 0 && progress === NOT_BEGUN && (
         <Check
           label="Replace the values of keys that exist"
           isChecked={overwrites}
           onChange={setOverwrites}
         />
       )}
-      {action.isBusy && stored > 0 && <p role="status">{count(stored, "key")} stored…</p>}
+      {progress !== NOT_BEGUN && (
+        <ProgressInWords progress={progress} total={pairs.length} isBusy={action.isBusy} />
+      )}
     </Confirm>
   );
+}
+
+async function planOf({ connection, cluster }: Session, file: File, signal: AbortSignal): Promise<Plan> {
+  if (file.size > FILE_BYTES_MAX) {
+    throw new Error(
+      `the file is larger than ${size(FILE_BYTES_MAX)}; use “chainfire import” on the command line`,
+    );
+  }
+  const { pairs, leased } = readLines(await file.text(), cluster.limits);
+  const different: Replacement[] = [];
+  for (const batch of batches(pairs, cluster.limits)) {
+    different.push(...(await differing(connection, batch, signal)));
+  }
+  return {
+    created: different.filter(({ modRevision }) => modRevision === 0),
+    changed: different.filter(({ modRevision }) => modRevision !== 0),
+    same: pairs.length - different.length,
+    leased,
+  };
 }
 
 function PlanInWords({ plan }: { plan: Plan }) {
@@ -100,22 +134,25 @@ function PlanInWords({ plan }: { plan: Plan }) {
   );
 }
 
-async function planOf(connection: Connection, { pairs, leased }: ImportedFile): Promise<Plan> {
-  const plan: Plan = { created: [], changed: [], same: 0, leased };
-  for (const batch of batches(pairs, OPERATIONS_MAX, BATCH_BYTES_MAX)) {
-    const there = await getRanges(
-      connection,
-      batch.map(({ key }) => oneKey(key)),
-      1,
-    );
-    for (const [index, pair] of batch.entries()) {
-      const known = there[index]?.[0];
-      if (known === undefined) plan.created.push(pair);
-      else if (known.value === pair.value) plan.same += 1;
-      else plan.changed.push(pair);
-    }
-  }
-  return plan;
+interface ProgressProps {
+  progress: Progress;
+  total: number;
+  isBusy: boolean;
+}
+
+function ProgressInWords({ progress: { done, skipped, unconfirmed }, total, isBusy }: ProgressProps) {
+  return (
+    <div role="status">
+      <p>
+        <strong>
+          {isBusy ? "So far" : done === total ? "Finished" : "Stopped"}: {number(done - skipped.length)} of{" "}
+          {count(total, "key")} stored.
+        </strong>
+        {!isBusy && unconfirmed > 0 && ` The node has not confirmed the next ${count(unconfirmed, "key")}.`}
+      </p>
+      <Names title="Not stored, because another client wrote them after the preview" pairs={skipped} />
+    </div>
+  );
 }
 
 function Names({ title, pairs }: { title: string; pairs: ImportedPair[] }) {

@@ -1,8 +1,9 @@
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 
-import { deleteIfUnchanged, getPair, type Pair } from "../../api/keys";
-import type { Change } from "../../api/watch";
-import { useAction, useLoad, useSession } from "../../app/hooks";
+import type { Connection } from "../../api/connection";
+import { deleteIfUnchanged, getPair, range, type Pair } from "../../api/keys";
+import { keptDraft } from "../../app/drafts";
+import { REFRESH_MS, useAction, useLoad, useSession } from "../../app/hooks";
 import { may } from "../../app/session";
 import { useShortcuts } from "../../app/shortcuts";
 import { arrayFromBytes, readable, textFromBytes, type Bytes } from "../../model/bytes";
@@ -22,27 +23,35 @@ import { linkFrom, move, type Place } from "./place";
 interface KeyPaneProps {
   place: Place;
   name: Bytes;
-  /** What was written to it since the list was read. */
-  change: Change | null;
+  /** Whether it was written after the list was read. */
+  hasChanged: boolean;
   onChanged: () => void;
 }
 
+/** A change that was begun. It applies to the pair that was shown then, whatever is stored by now. */
+interface Begun {
+  kind: "editor" | "deletion" | "time";
+  pair: Pair;
+}
+
 /** One key: its value, its history, and what can be done with it. */
-export function KeyPane({ place, name, change, onChanged }: KeyPaneProps) {
+export function KeyPane({ place, name, hasChanged, onChanged }: KeyPaneProps) {
   const session = useSession();
-  const { value, error, reload } = useLoad(
-    async (connection, signal) => ({ pair: await getPair(connection, name, place.at, signal) }),
-    [name, place.at],
-  );
+  const { value, error, reload } = usePair(name, place.at, hasChanged);
+  const [begun, setBegun] = useState(() => keptEdit(name));
   const canWrite = place.at === 0 && may(session, "write", oneKey(name));
   useShortcuts({ h: () => move(place, { view: place.view === "history" ? "value" : "history" }) });
+  useEffect(() => () => setBegun(null), [place.view]);
   const pane = useRef<HTMLElement>(null);
+  const close = () => setBegun(null);
   const changed = () => {
+    close();
     // What had the focus is gone, and the next Tab is to go on from here.
     pane.current?.focus({ preventScroll: true });
     reload();
     onChanged();
   };
+  const showsValue = value !== null && place.view === "value" && begun?.kind !== "editor";
   return (
     <section class="pane" aria-labelledby="key-name" ref={pane} tabIndex={-1}>
       <Head place={place} name={name} />
@@ -51,18 +60,39 @@ export function KeyPane({ place, name, change, onChanged }: KeyPaneProps) {
       {value !== null && place.view === "history" && (
         <History name={name} current={value.pair} place={place} canWrite={canWrite} onChanged={changed} />
       )}
-      {value !== null && place.view === "value" && value.pair === null && <Missing place={place} />}
-      {value !== null && place.view === "value" && value.pair !== null && (
-        <Current
-          pair={value.pair}
-          canWrite={canWrite}
-          change={change}
-          onReload={reload}
-          onChanged={changed}
-        />
+      {showsValue && value.pair === null && <Missing place={place} />}
+      {showsValue && value.pair !== null && (
+        <Current pair={value.pair} canWrite={canWrite} onBegin={setBegun} />
       )}
+      {begun?.kind === "editor" && <ValueEditor pair={begun.pair} onSaved={changed} onClose={close} />}
+      {begun?.kind === "time" && <TimeToLive pair={begun.pair} onDone={changed} onClose={close} />}
+      {begun?.kind === "deletion" && <DeleteKey pair={begun.pair} onDone={changed} onClose={close} />}
     </section>
   );
+}
+
+function keptEdit(name: Bytes): Begun | null {
+  const base = keptDraft()?.base;
+  return base?.key === name ? { kind: "editor", pair: base } : null;
+}
+
+/** Follows a key. Its value is transferred again only when it has changed. */
+function usePair(name: Bytes, at: number, hasChanged: boolean) {
+  const known = useRef<Pair | null>(null);
+  const read = async (connection: Connection, signal: AbortSignal) => {
+    if (known.current !== null) {
+      const { pairs } = await range(connection, oneKey(name), { revision: at, keysOnly: true, signal });
+      if (pairs[0]?.modRevision === known.current.modRevision) return { pair: known.current };
+    }
+    known.current = await getPair(connection, name, at, signal);
+    return { pair: known.current };
+  };
+  const loaded = useLoad(read, [name, at], at === 0 ? REFRESH_MS : 0);
+  // The first change is shown at once. Further ones wait for the poll, however many there are.
+  useEffect(() => {
+    if (hasChanged) loaded.reload();
+  }, [hasChanged]);
+  return loaded;
 }
 
 function Head({ place, name }: { place: Place; name: Bytes }) {
@@ -99,29 +129,19 @@ function Head({ place, name }: { place: Place; name: Bytes }) {
 interface CurrentProps {
   pair: Pair;
   canWrite: boolean;
-  change: Change | null;
-  onReload: () => void;
-  onChanged: () => void;
+  onBegin: (begun: Begun) => void;
 }
 
-/** The value as it is, or as it is being edited. */
-function Current({ pair, canWrite, change, onReload, onChanged }: CurrentProps) {
-  const [open, setOpen] = useState<"editor" | "deletion" | "time" | null>(null);
-  const close = () => setOpen(null);
-  const changed = () => {
-    close();
-    onChanged();
-  };
-  useShortcuts({ e: () => canWrite && setOpen("editor") });
-  if (open === "editor") return <ValueEditor pair={pair} onSaved={changed} onClose={close} />;
+function Current({ pair, canWrite, onBegin }: CurrentProps) {
+  const begin = (kind: Begun["kind"]) => onBegin({ kind, pair });
+  useShortcuts({ e: () => canWrite && begin("editor") });
   const save = () => download(fileName(pair.key), [arrayFromBytes(pair.value)], "application/octet-stream");
   return (
     <>
-      <ChangedNotice change={change} pair={pair} onShow={onReload} />
       <Facts pair={pair} />
       <ValueView key={pair.modRevision} pair={pair}>
         {canWrite && (
-          <button type="button" class="primary" onClick={() => setOpen("editor")}>
+          <button type="button" class="primary" onClick={() => begin("editor")}>
             Edit
           </button>
         )}
@@ -131,18 +151,16 @@ function Current({ pair, canWrite, change, onReload, onChanged }: CurrentProps) 
           </button>
           {canWrite && (
             <>
-              <button type="button" onClick={() => setOpen("time")}>
+              <button type="button" onClick={() => begin("time")}>
                 Time to live…
               </button>
-              <button type="button" onClick={() => setOpen("deletion")}>
+              <button type="button" onClick={() => begin("deletion")}>
                 Delete…
               </button>
             </>
           )}
         </Menu>
       </ValueView>
-      {open === "time" && <TimeToLive pair={pair} onDone={changed} onClose={close} />}
-      {open === "deletion" && <DeleteKey pair={pair} onDone={changed} onClose={close} />}
     </>
   );
 }
@@ -180,27 +198,6 @@ function Missing({ place }: { place: Place }) {
   );
 }
 
-interface ChangedNoticeProps {
-  change: Change | null;
-  pair: Pair;
-  onShow: () => void;
-}
-
-/** What one reads does not change under one's eyes. */
-function ChangedNotice({ change, pair, onShow }: ChangedNoticeProps) {
-  if (change === null || change.pair.modRevision <= pair.modRevision) return null;
-  return (
-    <div class="notice slim" role="status">
-      <p>
-        This key was {change.isDelete ? "deleted" : "changed"} at revision {number(change.pair.modRevision)}.
-      </p>
-      <button type="button" onClick={onShow}>
-        Show
-      </button>
-    </div>
-  );
-}
-
 interface DeleteKeyProps {
   pair: Pair;
   onDone: () => void;
@@ -213,7 +210,7 @@ function DeleteKey({ pair, onDone, onClose }: DeleteKeyProps) {
   const remove = async () => {
     const swap = await deleteIfUnchanged(connection, pair.key, pair.modRevision);
     if (!swap.done && swap.theirs !== null) {
-      throw new Error("this key has changed since you read it, so it was not deleted; reload it");
+      throw new Error("this key has changed since you read it, so it was not deleted; look at it again");
     }
     onDone();
   };

@@ -59,7 +59,7 @@ export function KeysPage() {
               key={`${place.key}@${place.at}`}
               place={place}
               name={place.key}
-              change={changes.byKey.get(place.key) ?? null}
+              hasChanged={changes.byKey.has(place.key)}
               onChanged={list.reload}
             />
           )}

@@ -12,7 +12,7 @@ import { Empty, ErrorNotice } from "../../parts/notices";
 import { VirtualList } from "../../parts/VirtualList";
 import type { List } from "./KeysPage";
 import { linkFrom, type Place } from "./place";
-import type { Changes } from "./useChanges";
+import { CHANGES_MAX, type Changes } from "./useChanges";
 
 interface ListingProps {
   place: Place;
@@ -119,7 +119,13 @@ function Row({ entry, place, mark, tabIndex }: RowProps) {
 }
 
 function Nothing({ place, search }: { place: Place; search: string }) {
-  if (search !== "") return <Empty title={`No key here starts with “${search}”`} />;
+  if (search !== "") {
+    return (
+      <Empty title={`No key here starts with “${search}”`}>
+        <p>To find a deleted key, type its whole name and open its history below.</p>
+      </Empty>
+    );
+  }
   return (
     <Empty title="There are no keys here">
       {place.at === 0 && (
@@ -152,10 +158,14 @@ function Foot({ place, prefix, revision, changes, marks, onReload }: FootProps) 
   return (
     <footer class="list-foot faint">
       <span>{keys === null ? "" : count(keys, "key")}</span>
+      {prefix !== place.folder && (
+        <a href={linkFrom(place, { key: prefix, view: "history" })}>History of this name</a>
+      )}
       {place.at === 0 && (
         <span class={changes.isLive ? "live" : "live off"}>
           {marks.size > 0 ? (
             <button type="button" class="link" onClick={onReload}>
+              {changes.byKey.size === CHANGES_MAX && "At least "}
               {count(marks.size, "change")}: show
             </button>
           ) : changes.isLive ? (

@@ -1,12 +1,13 @@
 import { useState } from "preact/hooks";
 
 import { putIfUnchanged } from "../../api/keys";
-import { grantLease } from "../../api/leases";
+import { dropDraft, keptDraft, mayDiscard, useDraft } from "../../app/drafts";
 import { useAction, useSession } from "../../app/hooks";
-import { bytesFromText, readable, textFromBytes } from "../../model/bytes";
+import { bytesFromText, readable } from "../../model/bytes";
+import { Code } from "../../parts/Code";
 import { Confirm } from "../../parts/Dialog";
-import { TextField } from "../../parts/fields";
-import { TimeField, isTimeToLive } from "./TimeToLive";
+import { KeyField } from "../../parts/fields";
+import { TimeField, isTimeToLive, leaseFor } from "./TimeToLive";
 import { move, type Place } from "./place";
 
 interface NewKeyProps {
@@ -17,15 +18,17 @@ interface NewKeyProps {
 
 export function NewKey({ place, onCreated, onClose }: NewKeyProps) {
   const { connection } = useSession();
-  const [name, setName] = useState(textFromBytes(place.folder) ?? "");
-  const [value, setValue] = useState("");
+  const [initial] = useState(() => keptDraft() ?? { key: place.folder, text: "" });
+  const [key, setKey] = useState(initial.key);
+  const [value, setValue] = useState(initial.text);
+  useDraft(value === "" ? null : { key, base: null, text: value });
   const [seconds, setSeconds] = useState("");
   const action = useAction();
   const create = async () => {
-    const key = bytesFromText(name);
-    const lease = seconds === "" ? "0" : await grantLease(connection, Number(seconds));
+    const lease = await leaseFor(connection, seconds);
     const swap = await putIfUnchanged(connection, { key, value: bytesFromText(value), lease }, 0);
     if (!swap.done) throw new Error("this key already exists; open it to change its value");
+    dropDraft();
     onCreated();
     move(place, { key, view: "value" });
   };
@@ -33,17 +36,16 @@ export function NewKey({ place, onCreated, onClose }: NewKeyProps) {
     <Confirm
       title="New key"
       verb="Create"
-      isReady={name !== "" && isTimeToLive(seconds)}
+      isReady={key !== "" && isTimeToLive(seconds)}
       action={action}
       onConfirm={create}
+      mayCancel={mayDiscard}
       onClose={onClose}
     >
-      <TextField
+      <KeyField
         label="Key"
-        value={name}
-        onChange={setName}
-        isMono
-        isRequired
+        initial={initial.key}
+        onChange={setKey}
         hasFocus
         hint={
           place.separator === ""
@@ -52,15 +54,8 @@ export function NewKey({ place, onCreated, onClose }: NewKeyProps) {
         }
       />
       <div class="field">
-        <label for="new-value">Value</label>
-        <textarea
-          id="new-value"
-          class="mono"
-          rows={8}
-          spellcheck={false}
-          value={value}
-          onInput={(event) => setValue(event.currentTarget.value)}
-        />
+        <span aria-hidden="true">Value</span>
+        <Code text={initial.text} language="text" label="Value" onChange={setValue} />
       </div>
       <TimeField value={seconds} onChange={setSeconds} />
     </Confirm>

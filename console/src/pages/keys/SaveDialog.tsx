@@ -39,6 +39,11 @@ export function SaveDialog({
       <p>
         <KeyName name={base.key} />
       </p>
+      {base.modRevision === 0 && base.lease !== "0" && (
+        <p class="notice warn">
+          This key had a lease, and is stored without it. It will never expire; a lock would be held for ever.
+        </p>
+      )}
       <Code
         text={shownAs(format, value)}
         before={shownAs(format, base.value)}

@@ -1,8 +1,10 @@
 import { useState } from "preact/hooks";
 
+import type { Connection } from "../../api/connection";
 import { putIfUnchanged, type Pair } from "../../api/keys";
 import { grantLease } from "../../api/leases";
 import { useAction, useSession } from "../../app/hooks";
+import { parseSeconds } from "../../model/numbers";
 import { Confirm } from "../../parts/Dialog";
 import { TextField } from "../../parts/fields";
 import { KeyName } from "../../parts/small";
@@ -19,7 +21,7 @@ export function TimeToLive({ pair, onDone, onClose }: TimeToLiveProps) {
   const [seconds, setSeconds] = useState("");
   const action = useAction();
   const set = async () => {
-    const lease = seconds === "" ? "0" : await grantLease(connection, Number(seconds));
+    const lease = await leaseFor(connection, seconds);
     const swap = await putIfUnchanged(
       connection,
       { key: pair.key, value: pair.value, lease },
@@ -46,7 +48,13 @@ export function TimeToLive({ pair, onDone, onClose }: TimeToLiveProps) {
 }
 
 export function isTimeToLive(text: string): boolean {
-  return text === "" || /^[1-9]\d*$/.test(text);
+  return text === "" || parseSeconds(text) !== null;
+}
+
+/** Grants a lease for what was typed; "0" = no expiry. */
+export async function leaseFor(connection: Connection, text: string): Promise<string> {
+  const seconds = parseSeconds(text);
+  return seconds === null ? "0" : grantLease(connection, seconds);
 }
 
 interface TimeFieldProps {
@@ -57,11 +65,12 @@ interface TimeFieldProps {
 export function TimeField({ value, onChange }: TimeFieldProps) {
   return (
     <TextField
-      label="Time to live in seconds"
+      label="Time to live"
+      problem={isTimeToLive(value) ? undefined : "Type seconds, or a time such as 60s, 5m, 2h or 1d."}
       value={value}
       onChange={onChange}
       placeholder="no expiry"
-      hint="The key is deleted after this time, unless a program renews its lease."
+      hint="For example 60s or 2h. The key is deleted after this time, unless a program renews its lease."
     />
   );
 }

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 
+import { parsePositive, revisionProblem } from "../../model/numbers";
 import { number } from "../../model/words";
 import { move, type Place } from "./place";
 
@@ -13,14 +14,15 @@ export function TimeTravel({ place }: TimeTravelProps) {
   if (place.at === 0) return null;
   const submit = (event: Event) => {
     event.preventDefault();
-    const revision = Number(typed ?? place.at);
+    const revision = parsePositive(typed ?? String(place.at));
+    if (revision === null) return;
     setTyped(null);
-    if (Number.isSafeInteger(revision) && revision > 0) move(place, { at: revision });
+    move(place, { at: revision });
   };
   return (
     <form class="past-banner" onSubmit={submit} aria-label="Past revision">
       <strong>You are viewing the store as it was at revision {number(place.at)}.</strong>
-      <span>Nothing can be changed here.</span>
+      <span role="status">{revisionProblem(typed ?? "") ?? "Nothing can be changed here."}</span>
       <label class="inline">
         Revision
         <input

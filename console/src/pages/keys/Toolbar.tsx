@@ -1,6 +1,7 @@
 import { useRef, useState } from "preact/hooks";
 
 import { preferences, prefer } from "../../app/preferences";
+import { keptDraft } from "../../app/drafts";
 import { useSession } from "../../app/hooks";
 import { isRoot, may } from "../../app/session";
 import { useShortcuts } from "../../app/shortcuts";
@@ -31,7 +32,7 @@ type Open = "new" | "delete" | "export" | "import" | "share" | "revisions" | "se
 
 export function Toolbar({ place, typed, onType, onChanged, revision }: ToolbarProps) {
   const session = useSession();
-  const [open, setOpen] = useState<Open | null>(null);
+  const [open, setOpen] = useState<Open | null>(keptDraft()?.base === null ? "new" : null);
   const search = useRef<HTMLInputElement>(null);
   const canWrite = place.at === 0 && may(session, "write", keysWithPrefix(place.folder));
   useShortcuts({ "/": () => search.current?.focus(), n: () => canWrite && setOpen("new") });

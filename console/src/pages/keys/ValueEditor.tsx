@@ -2,6 +2,7 @@ import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 
 import { putIfUnchanged, type Pair } from "../../api/keys";
+import { keptDraft, mayDiscard, useDraft } from "../../app/drafts";
 import { useAction, useSession } from "../../app/hooks";
 import { arrayFromBytes, bytesFromArray, bytesFromText, readable, textFromBytes } from "../../model/bytes";
 import { formatOf, indentJson, isJson, languageOf } from "../../model/values";
@@ -21,12 +22,16 @@ export function ValueEditor({ pair, onSaved, onClose }: ValueEditorProps) {
   // What the edit began with: the pair that was read, or the newer one with which it was merged.
   const [base, setBase] = useState(pair);
   const [theirs, setTheirs] = useState<Pair | "deleted" | null>(null);
-  const [start, setStart] = useState(textFromBytes(pair.value));
+  const [start, setStart] = useState(() => {
+    const kept = keptDraft();
+    return kept?.base === pair ? kept.text : textFromBytes(pair.value);
+  });
   const [text, setText] = useState(start ?? "");
   const [isSaving, setSaving] = useState(false);
   const format = formatOf(pair.key, pair.value);
   const stored = useMemo(() => textFromBytes(base.value), [base]);
   const isSame = base.modRevision !== 0 && text === stored;
+  useDraft(isSame || start === null ? null : { key: pair.key, base, text });
   const restart = (from: string) => {
     setStart(from);
     setText(from);
@@ -46,7 +51,7 @@ export function ValueEditor({ pair, onSaved, onClose }: ValueEditorProps) {
   return (
     <div class="editor">
       <EditorBar isJson={format === "json"} text={text} onIndent={restart}>
-        <button type="button" onClick={onClose}>
+        <button type="button" onClick={() => mayDiscard() && onClose()}>
           Cancel
         </button>
         <button type="button" class="primary" disabled={isSame} onClick={() => setSaving(true)}>
@@ -59,6 +64,7 @@ export function ValueEditor({ pair, onSaved, onClose }: ValueEditorProps) {
         language={languageOf(format)}
         label={`Edit the value of ${readable(pair.key)}`}
         onChange={setText}
+        hasFocus
         isTall
       />
       {isSaving && (

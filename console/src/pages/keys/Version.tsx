@@ -1,7 +1,10 @@
-import { audit } from "../../api/audit";
+import { useEffect, useState } from "preact/hooks";
+
+import { lineOfRevision } from "../../api/audit";
 import type { Pair } from "../../api/keys";
-import { useLoad, useSession } from "../../app/hooks";
+import { REFRESH_MS, useLoad, useSession } from "../../app/hooks";
 import { isRoot } from "../../app/session";
+import { authorOf } from "../../model/auditing";
 import { number, size } from "../../model/words";
 import { Badge, Time } from "../../parts/small";
 
@@ -12,17 +15,19 @@ interface VersionProps {
   onChoose: () => void;
 }
 
-/** One version in the history, with who wrote it where the asked node's audit log knows. */
+/** One version in the history, with who wrote it if a member's audit log knows. */
 export function Version({ pair, isCurrent, isChosen, onChoose }: VersionProps) {
   const session = useSession();
+  const mayAsk = isRoot(session) && session.who !== null;
+  const [isFound, setFound] = useState(false);
   const { value: line } = useLoad(
-    async (connection, signal) => {
-      if (!isRoot(session) || session.who === null) return null;
-      // Whoever changed nothing afterwards is told with the same revision; its maker came first.
-      return (await audit(connection, { revision: pair.modRevision }, signal)).lines.at(-1) ?? null;
-    },
+    async (connection, signal) => (mayAsk ? lineOfRevision(connection, pair.modRevision, signal) : null),
     [pair.modRevision],
+    // The line of a write reaches the log a moment after its response.
+    isCurrent && mayAsk ? REFRESH_MS : 0,
+    isFound,
   );
+  useEffect(() => setFound(line !== null), [line]);
   return (
     <li>
       <button type="button" class="version" aria-pressed={isChosen} onClick={onChoose}>
@@ -34,7 +39,7 @@ export function Version({ pair, isCurrent, isChosen, onChoose }: VersionProps) {
             size(pair.value.length)
           ) : (
             <>
-              {line.user} · <Time at={new Date(line.time)} />
+              {authorOf(line)} · <Time at={new Date(line.time)} />
             </>
           )}
         </span>

@@ -5,8 +5,8 @@ import { watch, type Change } from "../../api/watch";
 import { untilVisible, useSession, whileVisible } from "../../app/hooks";
 import type { Bytes } from "../../model/bytes";
 
-/** More are only counted. */
-const CHANGES_MAX = 2_000;
+/** Further keys are not marked. */
+export const CHANGES_MAX = 2_000;
 const RETRY_MS = 2_000;
 
 export interface Changes {
@@ -38,9 +38,10 @@ export function useChanges(prefix: Bytes, after: number | null): Changes {
           }
         } catch (error) {
           // A refusal stays one; the list says by itself what it could not read.
-          if (signal.aborted || isRefusal(error)) return;
+          if (isRefusal(error)) return;
+        } finally {
+          if (!signal.aborted) setChanges(({ byKey }) => ({ byKey, isLive: false }));
         }
-        setChanges(({ byKey }) => ({ byKey, isLive: false }));
         if (!seen.aborted) await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     };

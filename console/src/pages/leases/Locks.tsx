@@ -1,50 +1,37 @@
-import { OPERATIONS_MAX, getRanges } from "../../api/keys";
-import type { Lease } from "../../api/leases";
-import { useLoad, useSession } from "../../app/hooks";
+import { useState } from "preact/hooks";
+
+import { locks, type Candidate, type Lock } from "../../api/locks";
+import { REFRESH_MS, useLoad, useSession } from "../../app/hooks";
 import { may } from "../../app/session";
 import { bytesFromText, concat, readable, type Bytes } from "../../model/bytes";
-import { leaseName, lockNames, queueOf, type Candidate } from "../../model/locks";
-import { keysWithPrefix } from "../../model/ranges";
+import { leaseName } from "../../model/locks";
+import { EVERYTHING, keysWithPrefix } from "../../model/ranges";
 import { duration, number } from "../../model/words";
-import { Empty, ErrorNotice } from "../../parts/notices";
-import { KeyName } from "../../parts/small";
-
-interface LocksProps {
-  leases: Lease[];
-  onRevoke: (lease: Lease) => void;
-}
-
-/** Most that are shown of those who wait for one lock. */
-const QUEUE_MAX = 100;
-
-interface Queue {
-  name: Bytes;
-  candidates: Candidate[];
-}
+import { Empty, ErrorNotice, Loading } from "../../parts/notices";
+import { Badge, KeyName } from "../../parts/small";
+import { usePages } from "../../parts/usePages";
+import { Revoke } from "./Revoke";
 
 const SLASH = bytesFromText("/");
 
-export function Locks({ leases, onRevoke }: LocksProps) {
+export function Locks() {
   const session = useSession();
-  const names = lockNames(leases)
-    .filter((name) => may(session, "read", keysWithPrefix(concat(name, SLASH))))
-    .slice(0, OPERATIONS_MAX);
-  const { value: queues, error } = useLoad(
-    async (connection, signal): Promise<Queue[]> => {
-      if (names.length === 0) return [];
-      const ranges = names.map((name) => keysWithPrefix(concat(name, SLASH)));
-      const found = await getRanges(connection, ranges, QUEUE_MAX, signal);
-      return names.map((name, index) => ({ name, candidates: queueOf(found[index] ?? []) }));
-    },
-    // Who holds and who waits changes with the leases; those are read again and again.
-    [leases],
+  const [revoked, setRevoked] = useState<string | null>(null);
+  const { after, buttons } = usePages<Bytes>("locks");
+  const { value, error, reload } = useLoad(
+    (connection, signal) => locks(connection, after, signal),
+    [after],
+    REFRESH_MS,
   );
-  const held = queues?.filter(({ candidates }) => candidates.length > 0) ?? [];
+  const isEmpty = after === undefined && value?.locks.length === 0 && value.next === null;
+  const readsAll = may(session, "read", EVERYTHING);
   return (
     <section>
       <h2>Locks and elections</h2>
+      {!readsAll && <p class="faint">Only those that you may read are listed.</p>}
       <ErrorNotice error={error} />
-      {held.length === 0 && error === null && (
+      {value === null && error === null && <Loading what="the locks" />}
+      {isEmpty && readsAll && (
         <Empty title="There are no locks or elections">
           <p>
             <code>chainfire lock NAME -- COMMAND</code> runs a command while no other machine does.
@@ -52,57 +39,73 @@ export function Locks({ leases, onRevoke }: LocksProps) {
         </Empty>
       )}
       <div class="locks">
-        {held.map((queue) => (
-          <Lock key={queue.name} queue={queue} leases={leases} onRevoke={onRevoke} />
+        {value?.locks.map((lock) => (
+          <Queue key={lock.name} lock={lock} onRevoke={setRevoked} />
         ))}
       </div>
+      {buttons(value?.next ?? null)}
+      {revoked !== null && <Revoke id={revoked} onDone={reload} onClose={() => setRevoked(null)} />}
     </section>
   );
 }
 
-function Lock({ queue, leases, onRevoke }: LocksProps & { queue: Queue }) {
+function Queue({ lock, onRevoke }: { lock: Lock; onRevoke: (lease: string) => void }) {
   const session = useSession();
-  const [holder, ...waiting] = queue.candidates;
-  if (holder === undefined) return null;
-  const lease = leases.find(({ id }) => id === holder.lease);
+  const { name, blockedBy, candidates } = lock;
+  const holder = blockedBy === null ? candidates[0] : undefined;
+  const waiting = candidates.filter((candidate) => candidate !== holder);
+  const unlisted = lock.count - candidates.length;
   return (
     <article class="panel lock">
       <h3>
-        <KeyName name={queue.name} />
+        <KeyName name={name} />
       </h3>
-      <p>
-        <span class="badge accent">{holder.value === "" ? "held" : "leader"}</span>{" "}
-        {holder.value === "" ? (
-          <>
-            by lease <span class="mono">{leaseName(holder.lease)}</span>
-          </>
-        ) : (
-          <strong class="mono">{readable(holder.value)}</strong>
-        )}
-      </p>
-      <p class="faint small">
-        since revision {number(holder.revision)}
-        {lease !== undefined && `; expires in ${duration(lease.ttlSeconds)}, unless renewed`}
-      </p>
+      {holder !== undefined && <Holder holder={holder} />}
+      {blockedBy !== null && (
+        <p>
+          <Badge tone="warn">blocked</Badge> by the older key <KeyName name={blockedBy} />
+        </p>
+      )}
       {waiting.length > 0 && (
         <ol class="waiting" aria-label="Waiters">
-          {waiting.map(({ key, lease: id, revision, value }) => (
-            <li key={key}>
-              <span class="mono">{value === "" ? leaseName(id) : readable(value)}</span>{" "}
-              <span class="faint small">waiting since revision {number(revision)}</span>
+          {waiting.map((waiter) => (
+            <li key={waiter.lease}>
+              <span class="mono">{nameOf(waiter)}</span>{" "}
+              <span class="faint small">waiting since revision {number(waiter.revision)}</span>
             </li>
           ))}
         </ol>
       )}
-      {lease !== undefined && may(session, "write", keysWithPrefix(concat(queue.name, SLASH))) && (
+      {unlisted > 0 && <p class="faint small">and {number(unlisted)} more</p>}
+      {holder !== undefined && may(session, "write", keysWithPrefix(concat(name, SLASH))) && (
         <button
           type="button"
-          aria-label={`Force release: ${readable(queue.name)}`}
-          onClick={() => onRevoke(lease)}
+          aria-label={`Force release: ${readable(name)}`}
+          onClick={() => onRevoke(holder.lease)}
         >
           Force release
         </button>
       )}
     </article>
   );
+}
+
+function Holder({ holder }: { holder: Candidate }) {
+  const isLock = holder.value === "";
+  return (
+    <>
+      <p>
+        <Badge tone="accent">{isLock ? "held" : "leader"}</Badge> {isLock && "by lease "}
+        <strong class="mono">{nameOf(holder)}</strong>
+      </p>
+      <p class="faint small">
+        since revision {number(holder.revision)}; expires in {duration(holder.ttlSeconds)}, unless renewed
+      </p>
+    </>
+  );
+}
+
+function nameOf({ lease, value, isValueCut }: Candidate): string {
+  if (value === "") return leaseName(lease);
+  return isValueCut ? `${readable(value)}…` : readable(value);
 }

@@ -3,7 +3,14 @@ import { useState } from "preact/hooks";
 import { throttle } from "../../api/load";
 import { useAction, useSession } from "../../app/hooks";
 import { base64FromBytes, bytesFromBase64, readable } from "../../model/bytes";
-import { appliesTo, readableName, type Client, type Load } from "../../model/load";
+import {
+  SMALL_CALL_BYTES,
+  appliesTo,
+  makesSmallCalls,
+  readableName,
+  type Client,
+  type Load,
+} from "../../model/load";
 import { count, duration, number, size } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
 import { Choice } from "../../parts/fields";
@@ -26,7 +33,7 @@ interface ThrottleDialogProps {
   onClose: () => void;
 }
 
-/** It starts with a limit on bytes alone, which delays no small call of a client that many share. */
+/** It starts with limits that slow this client's calls. */
 export function ThrottleDialog({ client, load, onDone, onClose }: ThrottleDialogProps) {
   const { connection } = useSession();
   const action = useAction();
@@ -35,13 +42,17 @@ export function ThrottleDialog({ client, load, onDone, onClose }: ThrottleDialog
   const [effect, setEffect] = useState<"slow" | "disconnect">("slow");
   // In base64, because a prefix may be binary.
   const [prefix, setPrefix] = useState("");
-  const [requests, setRequests] = useState("0");
+  const rates = load.clients.find((row) => row.client === client)?.load;
+  const isSmall = rates !== undefined && makesSmallCalls(rates);
+  // A request rate on Kubernetes' API server would slow the whole control plane.
+  const isKubernetes = load.prefixes.some((row) => row.prefix.startsWith("/registry/"));
+  const [requests, setRequests] = useState(isSmall && !isKubernetes ? "10" : "0");
   const [bytes, setBytes] = useState(String(1 << 20));
   const [seconds, setSeconds] = useState("600");
   const disconnect = effect === "disconnect";
   const confirm = async () => {
-    const rates = { requestsPerSecond: Number(requests), bytesPerSecond: Number(bytes) };
-    const limit = { disconnect, prefix: bytesFromBase64(prefix), ...rates };
+    const allowed = { requestsPerSecond: Number(requests), bytesPerSecond: Number(bytes) };
+    const limit = { disconnect, prefix: bytesFromBase64(prefix), ...allowed };
     onDone(await throttle(connection, target, limit, Number(seconds) * 1_000));
   };
   return (
@@ -74,6 +85,12 @@ export function ThrottleDialog({ client, load, onDone, onClose }: ThrottleDialog
           </div>
           <Choice label="Prefix" value={prefix} options={prefixesOf(load)} onChange={setPrefix} />
         </>
+      )}
+      {!disconnect && isSmall && requests === "0" && (
+        <p class="notice warn">
+          This client's average call is below {size(SMALL_CALL_BYTES)}. Without a limit on requests, such
+          calls are not slowed.
+        </p>
       )}
       <p class="hint">
         {disconnect

@@ -1,6 +1,6 @@
 import { archives, type ArchivePoint, type ArchiveRange, type ArchiveStatus } from "../../api/archive";
 import type { ClusterNode } from "../../api/cluster";
-import { useLoad } from "../../app/hooks";
+import { REFRESH_MS, useLoad } from "../../app/hooks";
 import { preferences } from "../../app/preferences";
 import { progressOf, timelineOf, type Segment } from "../../model/archive";
 import { clusterTimeMs } from "../../model/progress";
@@ -8,7 +8,6 @@ import { count, duration, moment } from "../../model/words";
 import { ErrorNotice } from "../../parts/notices";
 import { Badge } from "../../parts/small";
 
-const REFRESH_MS = 3_000;
 /** Keeps a few seconds visible on an axis of a week. */
 const SEGMENT_PERCENT_MIN = 0.3;
 

@@ -2,15 +2,13 @@ import { useState } from "preact/hooks";
 
 import { nodes as readNodes, type ClusterNode } from "../../api/cluster";
 import { findings as readFindings } from "../../api/findings";
-import { useLoad, useSession } from "../../app/hooks";
+import { REFRESH_MS, useLoad, useSession } from "../../app/hooks";
 import { number } from "../../model/words";
 import { ErrorNotice, Loading } from "../../parts/notices";
 import { Activity } from "./Activity";
 import { Archive } from "./Archive";
 import { Health } from "./Health";
 import { NodeTable } from "./NodeTable";
-
-const REFRESH_MS = 3_000;
 
 export function OverviewPage() {
   const { cluster } = useSession();

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 
+import { hasDraft } from "../../app/drafts";
 import { useAction } from "../../app/hooks";
 import { farewell, signInWithKey, type Cluster } from "../../app/session";
 import { Logo } from "../../app/Shell";
@@ -29,7 +30,7 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
         <h1>Sign in to {cluster.cluster_name}</h1>
         {farewell.value !== null && (
           <p class="notice" role="status">
-            {farewell.value}
+            {farewell.value} {hasDraft() && "Your unsaved value returns when you sign in again in this tab."}
           </p>
         )}
         <TextField
