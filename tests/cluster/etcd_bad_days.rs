@@ -100,7 +100,7 @@ async fn token_of(etcd: &Etcd, name: &str, password: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn a_lagging_follower_honours_a_new_permission_and_a_new_user() {
+async fn a_lagging_follower_honours_a_new_permission_and_a_new_user_in_real_time() {
     let cluster = EtcdCluster::start(&[PLAIN; 3], &[]).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
@@ -117,7 +117,8 @@ async fn a_lagging_follower_honours_a_new_permission_and_a_new_user() {
     permit(&root, "new", "k").await;
     let new = cluster.connect(follower).await.with("token", &token_of(&root, "new", "p").await);
     let release = async {
-        wait_kv_calls(cluster.members[follower].client, 5.0).await;
+        // The new user's calls are counted only once the member knows that user.
+        wait_kv_calls(cluster.members[follower].client, 3.0).await;
         holds.release("state.apply");
     };
     let (old_put, old_get, new_put, new_get, denied, ()) = tokio::join!(

@@ -243,7 +243,10 @@ async fn a_learner_is_promoted_right_after_its_restart() {
 async fn a_member_without_a_quorum_sends_a_snapshot_of_its_own_state() {
     let directory = tempfile::tempdir().expect("a directory");
     let hosts = ["a", "b"].map(Host::new);
-    let mut processes = start_all(&hosts, directory.path(), &initial_cluster(&hosts)).await;
+    // With the default timers, the member notices the loss before the call gives up.
+    fs::write(directory.path().join("default.toml"), "").expect("written");
+    let flags = format!("{} --chainfire-config default.toml", initial_cluster(&hosts));
+    let mut processes = start_all(&hosts, directory.path(), &flags).await;
     let etcd = Etcd::anonymous(hosts[0].client).await;
     put(&etcd, "written before the loss", 1).await.expect("served");
     processes.truncate(1);

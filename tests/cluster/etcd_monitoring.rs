@@ -95,6 +95,8 @@ async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
     let holds = crate::cluster::harness::FailpointHolds::new(cluster.directory());
     let node = &mut cluster.nodes[0];
     node.etcd = Some(crate::cluster::harness::free_address());
+    // The probes below fail when they time out.
+    node.use_default_timers();
     holds.attach(node);
     holds.hold("publish.before_url");
     node.start();

@@ -114,8 +114,9 @@ async fn a_follower_killed_under_load_fails_no_write_and_catches_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed() {
-    let mut cluster = Cluster::start(3);
+async fn without_a_quorum_nothing_is_acknowledged_and_serializable_reads_succeed_in_real_time() {
+    let mut cluster = Cluster::new(3).with_default_timers();
+    cluster.start_all();
     let client = cluster.client();
     client.put("before", "1").await.expect("a quorum is available");
     cluster.wait_converged().await;

@@ -63,10 +63,13 @@ async fn an_original_is_rejected_while_its_copy_runs() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_paused_original_exits_when_it_resumes_after_its_copy_was_accepted() {
-    let mut cluster = Cluster::start(3);
+    // The members give up on the original only after their connections to it have timed out.
+    let mut cluster = Cluster::new(3).with_default_timers();
+    cluster.start_all();
     let follower = (cluster.leader().await + 1) % 3;
     cluster.nodes[follower].pause();
     let mut copy = copied(&cluster, follower);
+    copy.use_default_timers();
     copy.start();
     copy.wait_accepted().await;
     cluster.nodes[follower].resume();

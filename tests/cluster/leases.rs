@@ -10,7 +10,7 @@ use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
 use chainfire::wait::{WAIT_MAX, eventually, soon};
 
 use crate::cluster::harness::{Cluster, Link, Proxy, chainfire, command, root_credentials};
-use crate::cluster::slow_links::behind_proxies;
+use crate::cluster::slow_links::with_default_timers_behind_proxies;
 
 /// The TTL of a lease that the test outlasts. It leaves time for a renewal on a busy machine.
 const TTL: Duration = Duration::from_secs(6);
@@ -262,8 +262,8 @@ async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout_in_real_
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn renewals_are_pipelined_on_a_slow_network() {
-    let (cluster, proxies) = behind_proxies(Link::Open).await;
+async fn renewals_are_pipelined_on_a_slow_network_in_real_time() {
+    let (cluster, proxies) = with_default_timers_behind_proxies(Link::Open).await;
     let lease = cluster.client().leases().grant(Duration::from_secs(600)).await.expect("granted");
     let leader = cluster.leader().await;
     cluster.wait_converged().await;

@@ -75,13 +75,16 @@ impl Load {
         Self { writers: (0..writers).map(start).collect(), progress }
     }
 
-    /// Waits until `count` more writes are acknowledged.
+    /// Waits until `count` more writes are acknowledged. It fails only if the writers stop making progress.
     pub async fn wait_for_more(&self, count: u64) {
         let acknowledged = || self.progress.acknowledged.load(Ordering::Relaxed);
         let goal = acknowledged() + count;
         self.progress.goal.store(goal, Ordering::Relaxed);
-        let reached = async || acknowledged() >= goal;
-        eventually("more writes are acknowledged", reached).await;
+        while let before = acknowledged()
+            && before < goal
+        {
+            eventually("another write is acknowledged", async || acknowledged() > before).await;
+        }
     }
 
     /// Stops the writers and returns the outcomes of their writes.

@@ -76,8 +76,9 @@ impl Streams {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
-async fn streams_that_require_a_leader_end_on_a_partitioned_member() {
-    let fixture = FaultFixture::start().await;
+async fn streams_that_require_a_leader_end_on_a_partitioned_member_in_real_time() {
+    // The member must lose its leader before it finds that it cannot reach a quorum.
+    let fixture = FaultFixture::start_on(Cluster::new(3).with_default_timers()).await;
     let etcd = Etcd::connect(&fixture.cluster.nodes[fixture.victim]).await;
     let requiring = etcd.with("hasleader", "true");
     let mut streams = Streams::open(&requiring, &fixture.cluster.client_of(fixture.leader)).await;
