@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use chainfire::wait::eventually;
 
+use crate::cluster::backup::{refused, run_ok, text};
 use crate::cluster::harness::{Cluster, FailpointHolds, Node, random_bytes, sleep_for};
 use crate::cluster::join::metric;
 
@@ -178,6 +179,12 @@ async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     // The next start fails too. Reporting the loss does not clear it.
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
+    // A snapshot would hide the loss.
+    let file = cluster.directory().join("saved");
+    let save =
+        ["snapshot", "save", text(&file), "--from-data-dir", text(&cluster.nodes[0].data_dir)];
+    assert!(refused(&save).contains("acknowledged are missing") && !file.exists());
+    run_ok(&[&save[..], &["--accept-damage"]].concat());
 }
 
 /// Starts a new single node and kills it right after a put of `bytes` random bytes, which only its

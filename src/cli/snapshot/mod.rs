@@ -121,6 +121,9 @@ pub(super) struct SaveArguments {
     /// not modified
     #[arg(long, value_name = "DIR")]
     from_data_dir: Option<PathBuf>,
+    /// Save the node's data even if it has lost acknowledged entries or its state is untrusted
+    #[arg(long, requires = "from_data_dir")]
+    accept_damage: bool,
     /// Overwrite the file if it exists
     #[arg(long)]
     force: bool,
@@ -230,7 +233,9 @@ async fn save(
     };
     let file = match &arguments.from_data_dir {
         None => save::download(global, &output, terminal).await?,
-        Some(data_dir) => save::from_data_dir(data_dir, &output, terminal).await?,
+        Some(data_dir) => {
+            save::from_data_dir(data_dir, arguments.accept_damage, &output, terminal).await?
+        }
     };
     #[cfg(feature = "etcd")]
     if let Some(options) = options {

@@ -18,7 +18,7 @@ use crate::cli::print::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, SnapshotInfo, SnapshotOpened};
 use crate::node::save_from_data_dir;
-use crate::storage::{SnapshotFile, writeback};
+use crate::storage::{Salvaged, SnapshotFile, writeback};
 
 const SUFFIX: &str = ".part";
 /// The interval at which a snapshot that the node is still writing is polled.
@@ -81,11 +81,22 @@ pub(super) fn publish(
 /// Returns a snapshot of a stopped node's data, under its temporary name.
 pub(super) async fn from_data_dir(
     data_dir: &Path,
+    accept_damage: bool,
     output: &Output,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
     let complete = output.staging_path(SUFFIX);
     let saved = save_from_data_dir(data_dir, &complete).await?;
+    // The file will not show the damage, so every later check would call it sound.
+    if let Some(damage) = damage_of(&saved) {
+        if !accept_damage {
+            remove(&complete)?;
+            return Err(CommandError::Snapshot(format!(
+                "{damage}; use another surviving member or a backup, or add --accept-damage"
+            )));
+        }
+        terminal.warn(&damage);
+    }
     terminal.warn(&format!(
         "this snapshot has one node's data, including {} unapplied log entries; writes that \
          reached only other members are missing. Restore it as a new cluster (snapshot restore \
@@ -98,19 +109,19 @@ pub(super) async fn from_data_dir(
              member had stopped cleanly",
         );
     }
-    if saved.lost_entries {
-        terminal.warn(
-            "the log of this node is corrupt, and entries that it had acknowledged are not in the \
-             file; use another surviving member if there is one",
-        );
-    }
-    if let Some(reason) = &saved.distrusted {
-        terminal.warn(&format!(
-            "this node's state is untrusted ({reason}): values in the file may be wrong; use \
-             another surviving member if there is one"
-        ));
-    }
     Ok(saved.file)
+}
+
+/// Returns what is known to be wrong with a node's data.
+fn damage_of(saved: &Salvaged) -> Option<String> {
+    let lost = saved.lost_entries.then(|| {
+        "the log of this node is corrupt, and entries that it had acknowledged are missing"
+            .to_owned()
+    });
+    let distrusted = saved.distrusted.as_ref().map(|reason| {
+        format!("this node's state is untrusted ({reason}), so its values may be wrong")
+    });
+    lost.into_iter().chain(distrusted).reduce(|first, second| format!("{first}; {second}"))
 }
 
 /// Waits until there is a snapshot to read.

@@ -93,8 +93,9 @@ def upgrade_chainfire(site: Site) -> None:
     (definitions,) = site.guide.section("Prepare the hosts")
     edit, fields = site.guide.section("4. Tell kubeadm")
     first = site.machines[0]
-    set_credentials, remove_credentials = site.guide.section("The bucket's credentials under 0.7")
+    remove_links, set_credentials, remove_credentials = site.guide.section("Release 0.7")
     for machine in site.machines:
+        machine.shell(remove_links)
         machine.shell(filled_in(set_credentials, S3_CREDENTIALS))
     variables = site.variables
     site.variables = variables | {"AWS_ACCESS_KEY_ID": s3.KEY, "AWS_SECRET_ACCESS_KEY": s3.SECRET}
