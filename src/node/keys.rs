@@ -30,12 +30,7 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     }
     let exposed = if_exposed(config);
     if let Some(path) = &config.auth.cluster_key {
-        let key = ClusterKey::load_as(path, exposed)?;
-        // A copy of a generated key acts as the original does.
-        if key.is_shared() && config.etcd_mode.is_some() {
-            create_root_credentials(&key, &config.data_dir)?;
-        }
-        return Ok(Some(key));
+        return Ok(Some(ClusterKey::load_as(path, exposed)?));
     }
     let path = config.data_dir.join(CLUSTER_KEY_FILE);
     match ClusterKey::load_as(&path, exposed) {
@@ -61,6 +56,18 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
          (--credentials)"
     );
     Ok(Some(key))
+}
+
+/// Creates root's credentials for a copy of a generated key, as a member does that fetches the key.
+/// The data directory must exist.
+pub(super) fn create_credentials_for_copy(
+    config: &NodeConfig,
+    key: &ClusterKey,
+) -> Result<(), StartError> {
+    if config.etcd_mode.is_none() || config.auth.cluster_key.is_none() || !key.is_shared() {
+        return Ok(());
+    }
+    create_root_credentials(key, &config.data_dir)
 }
 
 /// Generates a key if this is the first start of a cluster of one node.

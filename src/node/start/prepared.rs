@@ -67,6 +67,9 @@ impl Prepared {
         }
         Box::pin(shared_key::obtain(&config, &certificates)).await?;
         let cluster_key = keys::load(&config)?;
+        if let Some(key) = &cluster_key {
+            keys::create_credentials_for_copy(&config, key)?;
+        }
         if let Err(risk) = backups::check_backups(&config) {
             tracing::warn!("{risk}");
         }
