@@ -16,6 +16,7 @@ use crate::node::REVISION_STEP;
 /// The readings of a clock that was set, in microseconds: the years 2001 to 2223. They stay below
 /// 2^53, because JSON readers round larger numbers.
 const PLAUSIBLE_TIMES: Range<u64> = 1_000_000_000_000_000..8_000_000_000_000_000;
+const _: () = assert!(PLAUSIBLE_TIMES.end < 1 << 53);
 
 /// What an archive shows of the backup's cluster, and of the clusters that were restored from it.
 #[derive(Clone, Copy)]
@@ -131,7 +132,6 @@ mod tests {
                 assert_eq!(restore(revision, true, earlier).bump(), Ok(NOW_US - revision));
             }
         }
-        assert!(PLAUSIBLE_TIMES.end < 1 << 53);
     }
 
     #[test]
