@@ -98,7 +98,7 @@ class Calls:
         self.root("kv/put", key=self.locks[-1])
         self.running[label] = call({"name": name, "lease": self.lease})
         self.running[label].send()
-        wait_for(label, lambda: "kvs" in self.root("kv/range", key=b64(b"%s/%x" % (name, self.lease))), 30)
+        wait_for(label, lambda: "kvs" in self.root("kv/range", key=b64(b"%s/%x" % (name, self.lease))))
 
     def deviations(self, event, serves_requests, continues):
         requests = {name: call.ask() for name, call in self.unsent.items()}
