@@ -159,10 +159,11 @@ fn words(command: &str) -> Vec<String> {
         }
     }
     words.extend((!word.is_empty()).then_some(word));
-    // The README's variables hold a file name or the list of initial members. This value parses as
-    // both.
-    let variables = words.iter_mut().filter(|word| word.starts_with('$'));
-    variables.for_each(|word| *word = "a=127.0.0.1:4602".to_owned());
+    for variable in words.iter_mut().filter(|word| word.starts_with('$')) {
+        // The others hold a file name or the list of initial members. Their value parses as both.
+        let value = if variable == "$bump" { "1000000000" } else { "a=127.0.0.1:4602" };
+        *variable = value.to_owned();
+    }
     words
 }
 

@@ -33,8 +33,8 @@ async fn busy_cluster(directory: &Path) -> Result<Cluster, ClusterError> {
     let configure = |_, config: &mut NodeConfig| {
         config.tls.http =
             Some(TlsSection { certificate: certificate.clone(), key: key.clone(), ca: None });
-        config.listen_etcd = OptionalListener::At(config.listen_client);
-        config.listen_metrics = OptionalListener::At(config.listen_client);
+        config.listen_etcd = OptionalListener::At((config.listen_client.ip(), 0).into());
+        config.listen_metrics = OptionalListener::At((config.listen_client.ip(), 0).into());
         config.backup.directory = Some(directory.into());
         config.backup.every_seconds = 3_600;
         config.history.keep_s = 1;
