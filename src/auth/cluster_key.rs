@@ -209,11 +209,6 @@ impl ClusterKey {
         self.all_keys().map(|master| derive(master.expose(), FILE_LABEL, self.cluster_id)).collect()
     }
 
-    /// Returns whether this key decrypts the files that `other` encrypts.
-    pub(crate) fn opens_files_of(&self, other: &Self) -> bool {
-        self.file_keys().contains(&other.file_keys()[0])
-    }
-
     /// Returns the master keys that are not retired, the one in use first.
     fn accepted_keys(&self) -> impl Iterator<Item = &MasterKey> {
         [&self.master_key].into_iter().chain(self.second.iter().map(|second| &second.master_key))

@@ -39,12 +39,12 @@ impl KeyInDataDir {
         self.key.is_some()
     }
 
-    /// Returns whether a file outside the data directory opens what the node seals now. A copy from
-    /// before a rotation does not.
+    /// Returns whether a file outside the data directory has the node's keys. A copy from before a
+    /// rotation opens no new backup. One from its middle would restore a cluster that accepts the old key.
     pub(crate) fn has_copy(&self) -> bool {
         let copy = self.copy.as_deref().filter(|copy| !is_inside(copy, &self.data_dir));
         match (copy.and_then(read), &self.key) {
-            (Some(copy), Some(key)) => copy.opens_files_of(key),
+            (Some(copy), Some(key)) => copy.text() == key.text(),
             _ => false,
         }
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_file_that_opens_new_backups_is_a_copy() {
+    fn only_a_file_with_the_same_keys_is_a_copy() {
         let parent = tempfile::tempdir().unwrap();
         let config = sealing(parent.path());
         let own = config.data_dir.join(CLUSTER_KEY_FILE);
@@ -103,10 +103,12 @@ mod tests {
         assert!(!has_copy(), "another key");
         key.replace(&copy).unwrap();
         assert!(has_copy());
-        for is_current in [true, false, false] {
+        for _step in 1..=3 {
             (key, _) = key.rotated(&mut entropy::source());
             key.replace(&own).unwrap();
-            assert_eq!(has_copy(), is_current, "during a rotation");
+            assert!(!has_copy(), "the copy is a step behind");
+            key.replace(&copy).unwrap();
+            assert!(has_copy());
         }
     }
 

@@ -110,7 +110,8 @@ fn rotate(
              this command again"
         }
         RotationStep::Finished => {
-            "the file keeps the old master key, only to decrypt earlier data and backups"
+            "then replace your safe copy, because a cluster that is restored with an earlier one accepts \
+             the old keys; the file keeps the old master key, only to decrypt earlier data and backups"
         }
     };
     terminal.line(next)?;
