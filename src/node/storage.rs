@@ -87,7 +87,7 @@ fn link_into_member(config: &NodeConfig, directory: &DataDir) {
     if config.etcd_mode.is_none() && !member_links::exist(directory.path()) {
         return;
     }
-    member_links::mark_start(directory.path());
+    member_links::rename_directory(directory.path());
     // A state that cannot be found is reported when it is opened.
     if let Ok(database) = current_database(&directory.state_path()) {
         member_links::link(directory.path(), &database);

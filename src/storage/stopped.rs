@@ -16,7 +16,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::directory::member_links::head;
+use super::directory::member_links::{self, head};
 use super::names::{STATE, STOPPED};
 use super::state::current_database;
 use super::{DataDir, StorageError, durable_file, envelope};
@@ -38,6 +38,9 @@ struct Stopped {
 /// # Errors
 /// An I/O operation fails.
 pub fn mark_stopped(directory: &DataDir) -> Result<(), StorageError> {
+    if member_links::exist(directory.path()) {
+        member_links::rename_directory(directory.path());
+    }
     mark(directory.path())
 }
 

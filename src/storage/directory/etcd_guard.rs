@@ -3,9 +3,8 @@
 //! ```text
 //!   member/snap/db/                      a directory, which etcd cannot open and `cp` refuses
 //!   member/snap/db/README                text that identifies a guard
-//!   member/snap/db/data.mdb, ...         hard links to the node's files (`member_links`)
+//!   member/snap/db/start-RANDOM/         hard links to the node's files (`member_links`)
 //!   member/wal/fenced-by-chainfire.wal   a log that etcd cannot open, in case `db` is deleted
-//!   member/start-RANDOM/                 marks the last start (`member_links`)
 //!   member/rollback-to-0.7/              present if the guard replaced one of an earlier release
 //! ```
 //!
@@ -38,7 +37,9 @@ const README: &str = "snap/db/README";
 pub(super) const LOG: &str = "wal/fenced-by-chainfire.wal";
 /// While this empty directory exists, the guard gets no links.
 pub(super) const ROLLBACK: &str = "rollback-to-0.7";
-/// The names of the links in [`DATABASE`].
+/// How the name of the links' directory in [`DATABASE`] begins. It ends in a random number.
+pub(super) const START: &str = "start-";
+/// The names of the links.
 const LINKS: [&str; 3] = [names::DATABASE, CLUSTER_KEY_FILE, IDENTITY];
 /// The fence in a `--wal-dir`.
 pub(super) const WAL_FENCE: &str = "ffffffffffffffff-0000000000000000.wal";
@@ -155,11 +156,15 @@ pub(super) fn foreign_file(directory: &Path) -> Option<PathBuf> {
         if entry.file_type().is_ok_and(|it| it.is_dir()) {
             foreign_file(&path)
         } else {
-            let is_link =
-                directory.ends_with(DATABASE) && LINKS.iter().any(|it| path.ends_with(it));
+            let is_link = holds_links(directory) && LINKS.iter().any(|it| path.ends_with(it));
             (!is_link && !has_text(&path)).then_some(path)
         }
     })
+}
+
+fn holds_links(directory: &Path) -> bool {
+    directory.file_name().is_some_and(|name| name.to_string_lossy().starts_with(START))
+        && directory.parent().is_some_and(|parent| parent.ends_with(DATABASE))
 }
 
 /// Removes the guard at `path`, but never etcd's files.

@@ -6,6 +6,8 @@
 //!
 //! # Invariants
 //! - The link follows the current epoch. Otherwise it would keep an old database on the disk.
+//! - The links' directory gets a new name at every start and clean stop. `cp` writes into an existing
+//!   file, so an earlier copy that is laid over `member` would otherwise overwrite the node's own.
 //! - Release 0.7 takes the links for etcd's files, and does not start. So a directory that it has
 //!   used gets none until the operator gives up the rollback.
 //!
@@ -17,7 +19,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::etcd_guard::{self, ROLLBACK};
+use super::etcd_guard::{self, ROLLBACK, START};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::entropy;
 use crate::storage::names::{DATABASE, ETCD_MEMBER, IDENTITY, STATE};
@@ -27,12 +29,9 @@ use crate::storage::{StorageError, durable_file};
 /// commit rewrites one of them.
 const HEAD_BYTES: u64 = 2 * 64 * 1_024;
 
-/// The start of the name of an empty directory in the guard, which ends in a random number.
-const START: &str = "start-";
-
 /// Returns whether the guard of a data directory has links.
 pub fn exist(data_dir: &Path) -> bool {
-    links_in(data_dir).join(IDENTITY).exists()
+    links_in(data_dir).is_some_and(|links| links.join(IDENTITY).exists())
 }
 
 /// Creates or updates the links of a locked data directory. `database` is the file of the current
@@ -50,39 +49,40 @@ pub fn link(data_dir: &Path, database: &Path) {
     }
 }
 
-/// Gives the directory that marks the last start a new name. A copy that is later laid over `member`
-/// writes through the links, so only its second such directory reveals it. Blocks.
-pub fn mark_start(data_dir: &Path) {
-    let member = data_dir.join(ETCD_MEMBER);
-    let mark = member.join(format!("{START}{:032x}", entropy::draw::<u128>()));
-    let marked = match starts(&member).next() {
-        Some(last) => fs::rename(last, mark),
-        None => fs::create_dir(mark),
+/// Creates the directory of the links, or gives it a new name. Blocks.
+pub fn rename_directory(data_dir: &Path) {
+    let parent = database_of(data_dir);
+    let new = parent.join(format!("{START}{:032x}", entropy::draw::<u128>()));
+    let renamed = match links_in(data_dir) {
+        Some(old) => fs::rename(old, new),
+        None => fs::create_dir(new),
     };
-    if let Err(error) = marked {
+    if let Err(error) = renamed {
         tracing::warn!(%error, "a copy that is laid over 'member' will not be detected");
     }
 }
 
-fn starts(member: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(member).into_iter().flatten().flatten();
-    let marks = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(START));
-    marks.map(|entry| entry.path())
+/// Returns the directories of links in a guard's `snap/db`. A second one comes from a copy.
+fn directories_in(database: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(database).into_iter().flatten().flatten();
+    let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(START));
+    found.map(|entry| entry.path()).collect()
 }
 
-/// Finds the links in a copy. `path` is `member` or one of the directories above or below it.
+/// Finds the links in a copy. `path` is `member` or one of the directories above or below it. Several
+/// copies that were laid over each other are none, because nothing tells which one is meant.
 pub(in crate::storage) fn find_copy(path: &Path) -> Option<PathBuf> {
     let candidates = ["member/snap/db", "snap/db", "db", ""].map(|name| path.join(name));
-    candidates.into_iter().find(|it| it.join(DATABASE).is_file() && it.join(IDENTITY).is_file())
+    let found = Vec::from_iter(candidates.iter().flat_map(|it| directories_in(it)));
+    let [links] = <[PathBuf; 1]>::try_from(found).ok()?;
+    (links.join(DATABASE).is_file() && links.join(IDENTITY).is_file()).then_some(links)
 }
 
 /// Returns whether `member` was replaced or overlaid by a copy from another time or another member.
 /// A copy of the whole data directory may have lost the links too, but its two databases are equal.
 pub(super) fn hold_another_state(data_dir: &Path) -> bool {
-    if starts(&data_dir.join(ETCD_MEMBER)).count() > 1 {
-        return true;
-    }
-    let links = links_in(data_dir);
+    let found = directories_in(&database_of(data_dir));
+    let [links] = &found[..] else { return !found.is_empty() };
     if is_same_file(&links.join(IDENTITY), &data_dir.join(IDENTITY)) {
         return false;
     }
@@ -93,12 +93,19 @@ pub(super) fn hold_another_state(data_dir: &Path) -> bool {
     !heads.is_empty() && !heads.contains(&copied)
 }
 
-fn links_in(data_dir: &Path) -> PathBuf {
+/// Returns the path at which etcd has its database.
+fn database_of(data_dir: &Path) -> PathBuf {
     data_dir.join(ETCD_MEMBER).join(etcd_guard::DATABASE)
 }
 
+fn links_in(data_dir: &Path) -> Option<PathBuf> {
+    directories_in(&database_of(data_dir)).pop()
+}
+
 fn link_all(data_dir: &Path, database: &Path) -> Result<(), StorageError> {
-    let links = links_in(data_dir);
+    let missing =
+        || StorageError::io("link into", &database_of(data_dir), io::ErrorKind::NotFound.into());
+    let links = links_in(data_dir).ok_or_else(missing)?;
     link_file(database, &links.join(DATABASE))?;
     // The identity comes last, because its link shows that the others are not copies.
     for name in [CLUSTER_KEY_FILE, IDENTITY] {

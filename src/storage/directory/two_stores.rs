@@ -74,11 +74,10 @@ pub fn check_member(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), Stora
         )
     } else if member_links::hold_another_state(data_dir) {
         format!(
-            "'member' is a copy that differs from the data beside it. Nothing was changed. To keep \
-             that data, {}. To restore the copy, first move 'member' to an empty directory DIR, \
-             and {}",
+            "'member' is a copy that differs from the data beside it, or was mixed with one. Nothing \
+             was changed. To keep that data, {}. To restore the copy, {}",
             keep_data(data_dir),
-            restore_copy("DIR")
+            restore_copy("COPY")
         )
     } else {
         return Ok(());

@@ -81,6 +81,15 @@ fn a_copy_of_member_holds_the_data_and_is_never_ignored() {
     assert!(host.shell("tar -C a.etcd -cf member.tar member; cp -R a.etcd/member copy"));
     host.serve(&["put k later"]);
 
+    // `cp` writes into the files that exist, and these must not be the links.
+    let process = host.start();
+    assert!(host.shell("cp -R copy/. a.etcd/member"));
+    process.signal("TERM");
+    process.wait_exit();
+    host.assert_refused("is a copy that differs");
+    assert!(host.shell("rm -r a.etcd/member; touch a.etcd/member"));
+    assert_eq!(host.serve(&["get k"]), "k\nlater\n");
+
     // A copy of the whole directory loses the links, and is no restore of `member`.
     assert!(host.shell("mv a.etcd whole; cp -R whole a.etcd"));
     assert_eq!(host.serve(&["get k"]), "k\nlater\n");
@@ -98,7 +107,7 @@ fn a_copy_of_member_holds_the_data_and_is_never_ignored() {
     let restore = format!(
         "$cf snapshot save saved --from-data-dir a.etcd; mv a.etcd old
          $cf snapshot restore saved --data-dir a.etcd --name a --new-cluster --initial-cluster a={}
-         cp old/member/snap/db/cluster-key.toml a.etcd",
+         cp old/member/snap/db/*/cluster-key.toml a.etcd",
         host.member.peer
     );
     assert!(host.shell(&restore));
