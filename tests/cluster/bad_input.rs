@@ -30,7 +30,7 @@ fn refusal(output: &Output, code: i32) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_oversized_request_is_rejected_with_its_limit_and_nothing_is_applied() {
     let cluster = Cluster::start(1);
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let revision = client.put("before", "x").await.expect("acknowledged").revision;
 
     let key = client.put(vec![b'k'; 1_975], "v").await.expect_err("too long").to_string();

@@ -35,7 +35,7 @@ async fn start() -> (Cluster, Vec<Etcd>) {
         node.etcd = Some(free_address());
     }
     cluster.start_all();
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let lead = async || client.cluster().move_leader(Some("n1".into())).await.ok();
     eventually("the first member leads", lead).await;
     for node in &cluster.nodes {
@@ -89,7 +89,7 @@ async fn retry_until_refused(etcd: &Etcd, times: u64) {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn deletes_and_reads_work_however_often_clients_retry_refused_puts() {
     let (cluster, clients) = start().await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let lease = client.leases().grant(Duration::from_secs(3_600)).await.expect("granted").id;
     put_all(&client, 64, 64 << 10).await;
     cluster.wait_converged().await;
@@ -142,7 +142,7 @@ async fn deletes_and_reads_work_however_often_clients_retry_refused_puts() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn an_emptied_store_takes_puts_although_its_file_has_grown_into_the_margin() {
     let (cluster, _) = start().await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     put_all(&client, 48, 256 << 10).await;
     let revision = client.delete_range(KeyRange::all()).await.expect("deleted").revision;
     client.compact(revision).await.expect("compacted");
@@ -169,7 +169,7 @@ async fn an_emptied_store_takes_puts_although_its_file_has_grown_into_the_margin
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn spare_log_segments_are_given_back_to_a_disk_that_fills() {
     let mut cluster = Cluster::start(1);
-    let client = cluster.patient_client();
+    let client = cluster.client();
     put_all(&client, 160, 256 << 10).await;
     let node = &mut cluster.nodes[0];
     let log = node.data_dir.join("log");
@@ -196,7 +196,7 @@ async fn spare_log_segments_are_given_back_to_a_disk_that_fills() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_with_a_full_disk_forwards_writes_and_refuses_at_once_what_it_cannot_serve() {
     let (cluster, clients) = start().await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let full = &clients[2];
     let access = client.access();
     access.add_role("own").await.expect("a role");

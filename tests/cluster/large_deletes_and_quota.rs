@@ -251,7 +251,7 @@ async fn writes_are_rejected_at_the_quota_until_deletes_and_compaction_free_spac
         node.set_config("[storage]\nstate_map_bytes = 8388608\n");
     }
     cluster.start_all();
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let value = vec![b'v'; 64 << 10];
     let mut keys = 0;
     let refused = loop {

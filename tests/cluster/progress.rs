@@ -89,7 +89,7 @@ async fn read_the_head_of_a_busy_queue(readers: u64, reads: usize) {
     const BATCH: u64 = 40;
     const OUTDATED_PER_READER_MAX: u64 = 8;
     let (cluster, proxies) = behind_proxies(Link::Open).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let consumed = Cell::new(0);
     let is_done = Cell::new(false);
     fill(&client, "queue/", LENGTH, 0).await;

@@ -18,7 +18,7 @@ async fn start(mib: u64) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| set_disk(node, DISK));
     cluster.start_all();
-    let client = cluster.patient_client();
+    let client = cluster.client();
     put_all(&client, 4 * mib, 256 << 10).await;
     let lead = async || client.cluster().move_leader(Some("n1".into())).await.ok();
     eventually("the first member leads", lead).await;
@@ -49,7 +49,7 @@ fn doctor(cluster: &Cluster) -> String {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_with_little_space_that_missed_a_put_completes_the_quorum() {
     let mut cluster = start(12).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     stop_and_fill(&mut cluster.nodes[2], 8 * MIB);
     client.put("missed", "1").await.expect("put");
     cluster.nodes[1].kill();
@@ -63,7 +63,7 @@ async fn a_follower_with_little_space_that_missed_a_put_completes_the_quorum() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_follower_applies_what_it_missed_before_a_restarted_leader_has_committed_anything() {
     let mut cluster = start(20).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     // Neither a snapshot fits, nor the worst case for all missed entries at once.
     stop_and_fill(&mut cluster.nodes[2], 9 * MIB);
     put_all(&client, 10, 256 << 10).await;
@@ -78,7 +78,7 @@ async fn a_follower_applies_what_it_missed_before_a_restarted_leader_has_committ
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn no_change_relies_on_a_member_with_a_full_disk_until_it_has_space_again() {
     let cluster = start(1).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     fill_disk(&cluster.nodes[2], DISK, 0);
     eventually("the member alerts", async || {
         client.put("missed", "1").await.expect("the majority serves");
@@ -116,7 +116,7 @@ async fn a_follower_that_fills_its_disk_catches_up_once_a_snapshot_fits() {
     eventually("it has a reserve", async || reserve.exists()).await;
     cluster.wait_converged().await;
     stop_and_fill(&mut cluster.nodes[2], 12 * MIB);
-    let client = cluster.patient_client();
+    let client = cluster.client();
     put_all(&client, 64, 256 << 10).await;
     cluster.nodes[2].start();
     cluster.nodes[2].wait_logged("no space to follow the leader").await;
@@ -136,7 +136,7 @@ async fn a_follower_that_fills_its_disk_catches_up_once_a_snapshot_fits() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_member_that_is_too_small_for_the_data_neither_joins_nor_is_promoted() {
     let mut cluster = Cluster::single_node();
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let learner = cluster.add_joining("learner");
     cluster.nodes[learner].set_config("learner = true\n[storage]\nquota_bytes = 6291456\n");
     cluster.nodes[learner].start();
@@ -161,7 +161,7 @@ async fn a_member_that_is_too_small_for_the_data_neither_joins_nor_is_promoted()
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_file_system_that_shrinks_does_not_limit_the_other_members() {
     let mut cluster = start(12).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     assert!(cluster.nodes[2].terminate().success());
     let bytes = occupied(&cluster.nodes[2].data_dir) + 4 * MIB;
     set_disk(&mut cluster.nodes[2], bytes);
@@ -181,7 +181,7 @@ async fn a_file_system_that_shrinks_does_not_limit_the_other_members() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_store_larger_than_the_free_space_serves_and_keeps_its_history() {
     let cluster = start(9).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     put_all(&client, 36, 256 << 10).await;
     cluster.wait_converged().await;
     cluster.nodes.iter().for_each(|node| fill_disk(node, DISK, 13 * MIB));
@@ -204,7 +204,7 @@ async fn a_store_larger_than_the_free_space_serves_and_keeps_its_history() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn a_delete_needs_space_for_its_tombstones_on_a_majority() {
     let mut cluster = start(0).await;
-    let client = cluster.patient_client();
+    let client = cluster.client();
     assert_eq!(put_long_keys(&client, false, 12_288).await, 12_288);
     cluster.wait_converged().await;
     for node in &mut cluster.nodes[1..] {

@@ -123,7 +123,7 @@ pub async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
 async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_the_values() {
     join_all([false, true].map(async |is_random| {
         let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
-        let client = cluster.patient_client();
+        let client = cluster.client();
         let keys =
             under_changing_leaders(&cluster, put_long_keys(&client, is_random, 20_000)).await;
         assert!((2_000..20_000).contains(&keys), "{keys} keys");
@@ -146,7 +146,7 @@ async fn writes_resume_after_deleting_everything_although_tombstones_outweigh_th
 async fn writes_resume_after_deleting_long_keys_among_short_ones() {
     join_all([1_000, 1_900, 1_969].map(async |digits| {
         let cluster = start("[storage]\nquota_bytes = 3145728\n");
-        let client = cluster.patient_client();
+        let client = cluster.client();
         let mut random = StdRng::seed_from_u64(7);
         assert_eq!(put_long_keys(&client, false, 4_608).await, 4_608);
         let fill = async {
@@ -231,7 +231,7 @@ async fn the_smallest_disk_limits_the_cluster_until_it_grows_or_its_member_is_re
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes[..2].iter_mut().for_each(Node::start);
     cluster.nodes[..2].iter().for_each(Node::wait_ready);
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let refusal = fill_store(&client).await;
     assert!(refusal.contains("the disk of node 3") && !refusal.contains("quota"), "{refusal}");
     cluster.nodes[2].start();
@@ -258,7 +258,7 @@ async fn other_files_stop_writes_only_on_the_disks_of_a_majority() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| set_disk(node, 24 * MIB));
     cluster.start_all();
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let leader = cluster.leader().await;
     let followers = [1, 2].map(|offset| (leader + offset) % 3);
     let wait_short = async |index| {
@@ -316,7 +316,7 @@ async fn the_commands_report_a_full_store_and_its_cause() {
 #[ignore = "slow; run with cargo test -- --ignored"]
 async fn deleting_every_second_key_and_defragmenting_frees_about_half() {
     let cluster = Cluster::start(3);
-    let client = cluster.patient_client();
+    let client = cluster.client();
     let key = |number| format!("k/{number:04}");
     put_concurrently(&client, (0..2_048).map(|number| (key(number), vec![7; 900]))).await;
     let defragment = async |index| {

@@ -104,11 +104,6 @@ impl Cluster {
         patient(builder(&self.nodes)).build().expect("the addresses are valid")
     }
 
-    /// The same as [`client`](Self::client).
-    pub fn patient_client(&self) -> Client {
-        self.client()
-    }
-
     /// A client of the whole cluster that leaves a silent node as soon as a user's client would.
     pub fn failover_client(&self) -> Client {
         builder(&self.nodes).timeout(WAIT_MAX).build().expect("the addresses are valid")

@@ -21,7 +21,7 @@ async fn a_member_without_its_log_elects_no_leader_that_lacks_acknowledged_write
     cluster.client().put("before", "1").await.expect("acknowledged");
     cluster.wait_converged().await;
     cluster.nodes[2].kill();
-    cluster.patient_client().put("acknowledged", "1").await.expect("acknowledged");
+    cluster.client().put("acknowledged", "1").await.expect("acknowledged");
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
 
@@ -38,7 +38,7 @@ async fn a_member_without_its_log_elects_no_leader_that_lacks_acknowledged_write
 
     move_files(&aside, &data_dir.join("log"));
     cluster.nodes[1].start();
-    let found = cluster.patient_client().get("acknowledged").await.expect("a response");
+    let found = cluster.client().get("acknowledged").await.expect("a response");
     assert!(found.is_some());
 }
 
