@@ -209,6 +209,12 @@ impl ClusterKey {
         self.all_keys().map(|master| derive(master.expose(), FILE_LABEL, self.cluster_id)).collect()
     }
 
+    /// Returns whether `other` uses and accepts the same master keys, so that no step of a rotation
+    /// lies between the two.
+    pub(crate) fn is_at_step_of(&self, other: &Self) -> bool {
+        self.accepted_keys().map(MasterKey::expose).eq(other.accepted_keys().map(MasterKey::expose))
+    }
+
     /// Returns the master keys that are not retired, the one in use first.
     fn accepted_keys(&self) -> impl Iterator<Item = &MasterKey> {
         [&self.master_key].into_iter().chain(self.second.iter().map(|second| &second.master_key))

@@ -44,7 +44,7 @@ impl KeyInDataDir {
     pub(crate) fn has_copy(&self) -> bool {
         let copy = self.copy.as_deref().filter(|copy| !is_inside(copy, &self.data_dir));
         match (copy.and_then(read), &self.key) {
-            (Some(copy), Some(key)) => copy.text() == key.text(),
+            (Some(copy), Some(key)) => copy.is_at_step_of(key),
             _ => false,
         }
     }
