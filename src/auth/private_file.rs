@@ -86,7 +86,6 @@ pub(crate) enum IfExposed {
     #[cfg_attr(not(feature = "server"), expect(dead_code))]
     Warn,
     /// For a file that is read again and again.
-    #[cfg_attr(not(feature = "server"), expect(dead_code))]
     Allow,
 }
 

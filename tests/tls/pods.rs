@@ -121,6 +121,12 @@ impl StatefulSet {
         fs::remove_dir_all(self.volume(pod, "data")).expect("removed");
     }
 
+    /// A pod that still has backups would refuse to act as an initial member.
+    fn lose_both_volumes(&mut self, pod: usize) {
+        self.lose_volume(pod);
+        fs::remove_dir_all(self.volume(pod, "backup")).expect("removed");
+    }
+
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let endpoints = self.running.keys().map(|pod| format!("{}:4601", self.host(*pod)));
         let output = patient_command(PROGRAM)
@@ -194,7 +200,7 @@ fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
     }
     // Pod 1 starts while the others are down, so it first assumes that it is an initial member.
     set.running.clear();
-    set.lose_volume(1);
+    set.lose_both_volumes(1);
     let mut early = set.launch(1);
     early.wait_logged("--initial-cluster");
     set.start(&[0, 2]);
@@ -222,7 +228,7 @@ fn initial_members_without_data_do_not_bootstrap_beside_a_member_that_has_it() {
     let mut set = StatefulSet::bootstrap();
     set.start(&[3]);
     set.expect_members();
-    (0..3).for_each(|pod| set.lose_volume(pod));
+    (0..3).for_each(|pod| set.lose_both_volumes(pod));
     for pod in 0..3 {
         fs::remove_file(set.root.path().join(format!("{pod}.log"))).expect("removed");
     }
@@ -247,6 +253,9 @@ fn a_scheduled_backup_is_restored_on_the_first_pod_and_the_others_join_it() {
         files.find(|file| file.extension().is_some_and(|it| it == "snap"))
     });
     (0..3).for_each(|pod| set.lose_volume(pod));
+    assert_eq!(set.launch(0).wait_exit().code(), Some(1));
+    let log = fs::read_to_string(set.root.path().join("0.log")).expect("read");
+    assert!(log.contains("this node has taken backups"), "{log}");
     let data = set.volume(0, "data/node");
     let list = format!("chainfire-0={}:4602", set.host(0));
     let backup = backup.to_str().expect("text");
