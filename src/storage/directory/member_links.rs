@@ -1,5 +1,5 @@
-//! Hard links in the [guard](super::etcd_guard), so that a recursive copy of `member` holds the data,
-//! as it does with etcd. `snapshot save --from-data-dir` reads such a copy.
+//! Hard links in the guard (`etcd_guard`), so that a recursive copy of `member` holds the data, as it
+//! does with etcd. `snapshot save --from-data-dir` reads such a copy.
 //!
 //! The state's database, the identity and a generated cluster key are linked. The log is not, so a
 //! copy has every write only if its node had stopped cleanly.
