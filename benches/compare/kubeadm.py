@@ -12,11 +12,12 @@ from tests.harness.relay import Relay
 
 LOOPBACK = "127.0.0.1"
 SNAPSHOT_COUNT = 10_000
+QUOTA_BYTES = 8 << 30
 
 
 def tuning_flags(binary: str) -> etcd.Flags:
     usage = subprocess.run([binary, "--help"], capture_output=True, text=True, check=False)
-    flags: etcd.Flags = {"snapshot_count": SNAPSHOT_COUNT, "quota_backend_bytes": 8 << 30}
+    flags: etcd.Flags = {"snapshot_count": SNAPSHOT_COUNT, "quota_backend_bytes": QUOTA_BYTES}
     # etcd 3.7 has no experimental flags.
     if "--feature-gates" in usage.stdout + usage.stderr:
         return flags | {"feature_gates": "InitialCorruptCheck=true", "watch_progress_notify_interval": "5s"}

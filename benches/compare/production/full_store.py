@@ -7,8 +7,9 @@ import signal
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from benches.compare.etcd_api import settle
 from benches.compare.measure import say
@@ -19,19 +20,43 @@ from benches.compare.rounds import Figures
 from benches.compare.servers import Node
 from tests.harness.checks import CheckError, expect
 from tests.harness.process import environment
-from tests.harness.threads import repeating
+from tests.harness.threads import in_parallel, repeating
 from tests.harness.waiting import wait_for
 from tests.takeover.client import Client
 
 VALUE_BYTES = 10_000
-# What a key takes in the database, with its history.
-STORED_BYTES_PER_KEY = 14_000
+# A pod shrinks by this factor when it is compressed.
+VALUE_REPEATS = 3
+PUTS_PER_TXN = 100
+FILL_THREADS = 4
+# Each round updates this share of the keys.
+AGING_ROUNDS, AGING_SHARE = 3, 0.1
 UPDATES_PER_S = 1_000
 UPDATES_IN_FLIGHT_MAX = 256
 UPDATE_TIMEOUT_S = 10
 # The updates begin this long before a step, and end this long after it.
 MARGIN_S = 1
 MEMORY_INTERVAL_S = 0.05
+
+
+def new_value() -> bytes:
+    return os.urandom(VALUE_BYTES // VALUE_REPEATS) * VALUE_REPEATS
+
+
+def put_all(client: Client, numbers: Sequence[int]) -> None:
+    def put_from(first: int) -> None:
+        batch = numbers[first : first + PUTS_PER_TXN]
+        client.send("Txn", success=[{"put": {"key": key_of(number), "value": new_value()}} for number in batch])
+
+    in_parallel(put_from, range(0, len(numbers), PUTS_PER_TXN), FILL_THREADS)
+
+
+def fill(client: Client, keys: int) -> None:
+    """Create the keys in random order, and update some. The last round's history stays."""
+    put_all(client, random.sample(range(keys), keys))
+    for _ in range(AGING_ROUNDS):
+        compact(client)
+        put_all(client, random.sample(range(keys), int(keys * AGING_SHARE)))
 
 
 class Updates:
@@ -48,7 +73,7 @@ class Updates:
     def put(self, due: float) -> None:
         sent = time.monotonic()
         try:
-            self.client.send("Put", key=key_of(random.randrange(self.keys)), value=os.urandom(VALUE_BYTES))
+            self.client.send("Put", key=key_of(random.randrange(self.keys)), value=new_value())
         except CheckError as error:
             self.failures.append(str(error))
         self.latencies_s.append(seconds_since(sent))
@@ -81,6 +106,7 @@ class Maintenance:
         self.objects = objects
         self.operator = site.connect(site.nodes[0])
         self.writer = site.connect(site.nodes[0], UPDATE_TIMEOUT_S)
+        self.snapshot = Path(site.directory, "snapshot")
         self.peak_bytes = 0
 
     def sample_memory(self) -> None:
@@ -120,14 +146,14 @@ class Maintenance:
         """The pages are not decoded, because Python would take longer than the server."""
         (pages,) = self.objects.lists()
         listed_bytes = sum(len(self.operator.send("Range", **page)) for page in pages)
-        expect(listed_bytes > self.objects.keys * VALUE_BYTES / 2, f"the list has only {listed_bytes} bytes")
+        expect(listed_bytes > self.objects.keys * (VALUE_BYTES - VALUE_REPEATS), f"the list has only {listed_bytes} bytes")
 
     def defragment(self) -> None:
         self.operator.call("Defragment")
 
     def back_up(self) -> None:
         site = self.site
-        command = [site.tools["etcdctl"], *site.client_flags(), "snapshot", "save", f"{site.directory}/snapshot"]
+        command = [site.tools["etcdctl"], *site.client_flags(), "snapshot", "save", str(self.snapshot)]
         # A full store can take longer than the harness allows a command.
         done = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
         expect(done.returncode == 0, done.stderr.strip().rpartition("\n")[2])
@@ -154,10 +180,9 @@ class Maintenance:
 
 
 def full_store(site: Site) -> Figures:
-    keys = site.options.megabytes * MB // STORED_BYTES_PER_KEY
+    keys = site.options.megabytes * MB // VALUE_BYTES
     objects = Objects(site.connect(site.nodes[0]), keys, [Kind("pods", 100, VALUE_BYTES)])
-    objects.age()
-    objects.add_history(keys // 10)
+    fill(objects.client, keys)
     settle(site)
     maintenance = Maintenance(site, objects)
     figures = maintenance.observe("compaction", maintenance.compact)
@@ -169,8 +194,9 @@ def full_store(site: Site) -> Figures:
         "join": maintenance.join,
     }
     for name, step in steps.items():
-        # The updates of all steps together would exceed the quota.
+        # What all steps write together would exceed the quota, or the disk.
         maintenance.compact()
+        maintenance.snapshot.unlink(missing_ok=True)
         settle(site)
         figures |= maintenance.observe(name, step)
     return figures

@@ -76,7 +76,7 @@ PRODUCTION_PARTS = {
     "benchmark-single": Part(partial(etcd_benchmark, ONE_CLIENT), nodes=3, tool="benchmark"),
     "benchmark-leases": Part(partial(etcd_benchmark, RENEWALS), nodes=3, tool="benchmark"),
     "watchers": Part(watchers_on_one_member, nodes=3),
-    "full-store": Part(full_store, megabytes=860, includes_etcd=False, tool="etcdctl"),
+    "full-store": Part(full_store, megabytes=3_000, includes_etcd=False, tool="etcdctl"),
 }
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Self
 
 from benches.compare.disks import LocalDisk
-from benches.compare.kubeadm import KubeadmCluster
+from benches.compare.kubeadm import QUOTA_BYTES, KubeadmCluster
 from benches.compare.production.memory import MemoryGroup
 from benches.compare.servers import Node
 from benches.faults.disk import CloudVolume
@@ -28,6 +28,7 @@ class Site(KubeadmCluster):
 
     def __init__(self, system: str, parent: str, options: argparse.Namespace, tools: dict[str, str]) -> None:
         super().__init__(system, parent, options, tools)
+        self.tuning["quota_backend_bytes"] = max(QUOTA_BYTES, 2 * options.megabytes * MB)
         self.options = options
         self.tools = tools
         self.disks: list[CloudVolume | LocalDisk] = []
