@@ -174,6 +174,9 @@ pub enum StartError {
         /// The address of the original node.
         addr: String,
     },
+    /// A member knows another data directory, or a later start of this one, under this node's ID.
+    #[error("{0}")]
+    NotRecognised(String),
     /// The cluster's only voter lost acknowledged log entries, and no other member has them.
     #[error(
         "the log of {path} lost acknowledged entries and no other member has them; see 'a cluster \
@@ -211,7 +214,9 @@ impl StartError {
             | Self::NoKeyForBackups { .. }
             | Self::NoKeyCopy { .. }
             | Self::BackupsNotTaken { .. } => 2,
-            Self::OriginalRuns { .. } | Self::Storage(StorageError::OutdatedFile { .. }) => 14,
+            Self::OriginalRuns { .. }
+            | Self::NotRecognised(_)
+            | Self::Storage(StorageError::OutdatedFile { .. }) => 14,
             Self::Consensus(ConsensusError::Removed) => 13,
             Self::Heal(_) => 18,
             _ => 1,

@@ -12,7 +12,7 @@
 //!
 //! # On failure
 //! The node tries its peers in turn, indefinitely and with backoff. If it has no peers, was
-//! removed, or its disk fails, it stops with a message that says what to do.
+//! removed, is not recognised, or its disk fails, it stops with a message that says what to do.
 
 mod fetch;
 mod plan;
@@ -20,6 +20,7 @@ mod plan;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::fetch::{FetchError, fetch};
@@ -56,6 +57,8 @@ struct Repair<'a> {
     directory: DataDir,
     peers: Vec<(NodeId, String)>,
     connections: PeerConnections,
+    /// A peer's refusal of this node's identity.
+    not_recognised: watch::Receiver<Option<String>>,
     reason: Distrust,
     /// The entry that a snapshot must include.
     least: Option<u64>,
@@ -122,7 +125,9 @@ async fn repair(
         claim: claim.claim,
     };
     let peers = known_peers(config, &directory)?;
+    let (refusals, not_recognised) = watch::channel(None);
     let connections = PeerConnections::new(PeerDialer {
+        not_recognised: refusals,
         observer: std::sync::Arc::new(Observer { metrics: metrics.clone(), trust: Trust::new() }),
         credentials: cluster_key.as_ref().map(|key| std::sync::Arc::new(key.peer_signer())),
         tls: certificates.to_peers.clone(),
@@ -138,6 +143,7 @@ async fn repair(
         directory,
         peers,
         connections,
+        not_recognised,
         reason,
         least,
         loader,
@@ -233,6 +239,9 @@ impl Repair<'_> {
                     return Err(ConsensusError::Removed.into());
                 }
                 Phase::Wait { round } => {
+                    if let Some(refusal) = self.not_recognised.borrow().clone() {
+                        return Err(StartError::NotRecognised(refusal));
+                    }
                     sleep(plan::pause(round)).await;
                     Outcome::Done
                 }

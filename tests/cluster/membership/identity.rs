@@ -102,6 +102,14 @@ async fn a_directory_restored_from_an_older_copy_is_rejected() {
         cluster.nodes[follower].log().contains("is a copy, or was restored from an older copy")
     );
 
+    // No member would give it a healthy state, so it does not wait for one.
+    restore_copy(&older, &cluster.nodes[follower].data_dir);
+    let current = cluster.nodes[follower].data_dir.join("state/CURRENT");
+    fs::write(current, "7 00000000\n").expect("writable");
+    cluster.nodes[follower].start();
+    check_rejected(&mut cluster.nodes[follower]);
+    assert!(cluster.nodes[follower].log().contains("repairing the state"));
+
     restore_copy(&newer, &cluster.nodes[follower].data_dir);
     fs::copy(older.join("CLAIM"), cluster.nodes[follower].data_dir.join("CLAIM")).expect("copied");
     cluster.nodes[follower].start();
