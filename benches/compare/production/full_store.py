@@ -85,6 +85,8 @@ class Updates:
             while not stopped.wait(max(0, due - time.monotonic())):
                 pool.submit(self.put, due)
                 due += 1 / UPDATES_PER_S
+            # After a long step on a busy machine, the backlog would take minutes.
+            pool.shutdown(cancel_futures=True)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -131,12 +133,14 @@ class Maintenance:
             else:
                 figures[f"{name}, s"] = seconds_since(begun)
         self.site.check_alive()
+        figures[f"{name}: updates/s"] = len(updates.latencies_s) / (seconds_since(begun) + MARGIN_S)
         figures[f"{name}: failed writes"] = len(updates.failures)
         if updates.failures:
             figures[f"{name}: error of the first failed write"] = updates.failures[0]
         figures[f"{name}: longest write, ms"] = max(updates.latencies_s) * 1_000
         figures[f"{name}: longest delay behind the schedule, ms"] = max(updates.delays_s) * 1_000
         figures[f"{name}: peak private memory, MiB"] = self.peak_bytes / MIB
+        say(str(figures))
         return figures
 
     def compact(self) -> None:
