@@ -71,6 +71,8 @@ need() {
         zookeeper) system_program java default-jre-headless && system_file /usr/share/java/zookeeper.jar zookeeper ;;
         clippy) cargo clippy --version || rustup component add clippy ;;
         rustfmt) cargo fmt --version || rustup component add rustfmt ;;
+        # Only the compiler's own LLVM reads its raw profiles.
+        llvm-profdata) rustup component add llvm-tools && PATH="$(rustc --print target-libdir)/../bin:$PATH" ;;
         rust-std-*) need_rust_target "${tool#rust-std-}" ;;
         *) cannot_install "$tool" "add it to .ci/lib/tools.sh" ;;
         esac >&2 || return
