@@ -29,8 +29,9 @@ VALUE_BYTES = 10_000
 VALUE_REPEATS = 3
 PUTS_PER_TXN = 100
 FILL_THREADS = 4
+AGING_ROUNDS = 3
 # Each round updates this share of the keys.
-AGING_ROUNDS, AGING_SHARE = 3, 0.1
+AGING_SHARE = 0.1
 UPDATES_PER_S = 1_000
 UPDATES_IN_FLIGHT_MAX = 256
 UPDATE_TIMEOUT_S = 10
@@ -150,7 +151,7 @@ class Maintenance:
         """The pages are not decoded, because Python would take longer than the server."""
         (pages,) = self.objects.lists()
         listed_bytes = sum(len(self.operator.send("Range", **page)) for page in pages)
-        expect(listed_bytes > self.objects.keys * (VALUE_BYTES - VALUE_REPEATS), f"the list has only {listed_bytes} bytes")
+        expect(listed_bytes > self.objects.keys * len(new_value()), f"the list has only {listed_bytes} bytes")
 
     def defragment(self) -> None:
         self.operator.call("Defragment")
