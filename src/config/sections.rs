@@ -151,8 +151,9 @@ pub struct RaftConfig {
     /// from the log after a short outage. An entry above 8 KiB counts as several.
     pub log_kept_entries: u64,
     /// The log size above which entries are purged although a follower needs them; it then receives
-    /// a snapshot. On a small disk the limit is lower.
-    pub log_bytes_max: u64,
+    /// a snapshot. Defaults to a quarter of `storage.quota_bytes`, and at least 2 GiB. On a small
+    /// disk the limit is lower.
+    pub log_bytes_max: Option<u64>,
     /// The maximum number of entries in one append to a follower.
     pub append_entries_max: u64,
     /// The maximum size of one append to a follower. It always holds at least one entry.
@@ -173,7 +174,7 @@ impl Default for RaftConfig {
             quorum_loss_probe_interval_ms: 2_400,
             snapshot_every_entries: 20_000,
             log_kept_entries: 2_000,
-            log_bytes_max: 2 * GIB,
+            log_bytes_max: None,
             append_entries_max: 512,
             append_bytes_max: 4 * MIB,
             log_write_entries_max: 1_024,

@@ -142,13 +142,20 @@ pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
             config.storage.quota_bytes,
             &config.data_dir.join(STATE),
         ),
-        log_bytes_max: config.raft.log_bytes_max,
+        log_bytes_max: log_bytes_max(config),
         quota_bytes: config.storage.quota_bytes,
         unflushed_bytes_max: to_usize(config.storage.memory_table_bytes_max),
         scrub_bytes_per_second: config.storage.scrub_bytes_per_second,
         scrub_pause: Duration::from_secs(config.storage.scrub_rest_s),
         ..StateOptions::default()
     }
+}
+
+/// Returns the limit of the log. The log must hold what is written while a snapshot is transferred,
+/// and that time grows with the state.
+fn log_bytes_max(config: &NodeConfig) -> u64 {
+    let by_quota = (config.storage.quota_bytes / 4).max(StateOptions::default().log_bytes_max);
+    config.raft.log_bytes_max.unwrap_or(by_quota)
 }
 
 /// Returns how much address space a database gets. It is a multiple of the database's limit or of
@@ -174,6 +181,18 @@ fn to_usize(limit: u64) -> usize {
 #[cfg(all(test, feature = "etcd"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_log_grows_with_the_quota_unless_it_is_limited() {
+        for (quota_gib, setting, expected) in
+            [(1, None, 2 << 30), (8, None, 2 << 30), (64, None, 16 << 30), (64, Some(9), 9)]
+        {
+            let mut config = NodeConfig::default();
+            config.storage.quota_bytes = quota_gib << 30;
+            config.raft.log_bytes_max = setting;
+            assert_eq!(state_options(&config).log_bytes_max, expected, "{quota_gib} GiB");
+        }
+    }
 
     #[test]
     fn etcds_clients_may_use_the_open_files_that_the_node_does_not_need() {
