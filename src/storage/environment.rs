@@ -37,6 +37,7 @@ use self::readers::Readers;
 pub(crate) use self::readers::Reading;
 use super::damage_report::DamageReport;
 use super::error::is_disk_full;
+use super::last_close::LastClose;
 use super::layout::VALUE_BYTES_MAX;
 use super::names::DATABASE;
 use super::pages::{PageCursor, PageError, PageFile, check_before_open};
@@ -103,6 +104,8 @@ pub(crate) struct Environment {
     length: Arc<AtomicU64>,
     damage: DamageReport,
     readers: Arc<Readers>,
+    /// Dropped after `env`.
+    _last_close: Arc<LastClose>,
 }
 
 impl Environment {
@@ -142,6 +145,9 @@ impl Environment {
         env.clear_stale_readers().map_err(failed)?;
         let page_bytes = PageFile::open(&directory.join(DATABASE))?;
         let page_bytes = page_bytes.map_or(0, |file| file.page_bytes() as u64);
+        let last_close = LastClose::open(&directory.join(DATABASE));
+        let last_close =
+            last_close.map_err(|source| StorageError::io("open", directory, source))?;
         let path = directory.to_owned();
         let durability = options.durability;
         let environment = Self {
@@ -153,6 +159,7 @@ impl Environment {
             length: Arc::default(),
             damage: DamageReport::default(),
             readers: Arc::default(),
+            _last_close: Arc::new(last_close),
         };
         environment.extend_hole();
         Ok(environment)

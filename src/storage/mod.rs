@@ -51,6 +51,7 @@ pub(crate) mod field;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod hooks;
+mod last_close;
 pub(crate) mod layout;
 pub mod log;
 pub mod migrate;

@@ -23,6 +23,7 @@ const SUBMODULES: &[(&str, &[&str])] = &[
             "envelope",
             "error",
             "writeback",
+            "last_close",
             "durable_file",
             "fatal",
             "hooks",

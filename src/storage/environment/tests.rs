@@ -90,3 +90,29 @@ fn the_kernel_and_ulimit_both_limit_the_address_space() {
     assert_eq!(address_space_bytes(None, macos), 512 << 30);
     assert_eq!(address_space_bytes(Some(8 << 30), x86_64), 8 << 30);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_last_reader_of_a_removed_database_does_not_wait_for_its_blocks_to_be_freed() {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().canonicalize().unwrap().join("env");
+    let is_open = || {
+        let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors.flat_map(|it| fs::read_link(it.path())).any(|file| file.starts_with(&path))
+    };
+    let entered = runtime.enter();
+    let environment = Environment::open(&path, &options(Durability::EveryCommit)).unwrap();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    drop(crate::runtime::start_blocking(move || released.recv()));
+    // The state's own threads are outside the runtime.
+    drop(entered);
+
+    fs::remove_dir_all(&path).unwrap();
+    drop(environment);
+    assert!(is_open(), "the file waits for the blocking thread");
+    drop(release);
+    runtime.block_on(crate::runtime::blocking(|| ()));
+    assert!(!is_open());
+}

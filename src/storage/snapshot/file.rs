@@ -21,6 +21,7 @@ use super::stored::StoredChunk;
 use crate::storage::{StorageError, durable_file};
 
 use crate::storage::error::SnapshotError;
+use crate::storage::last_close::LastClose;
 use crate::storage::layout::Table;
 use crate::sync::Mutex;
 use crate::types::ClusterId;
@@ -80,13 +81,9 @@ struct Removal(PathBuf);
 
 impl Drop for Removal {
     fn drop(&mut self) {
-        // The last close frees the blocks, which can take longer than an election timeout.
-        let file = File::open(&self.0);
+        let _last_close = LastClose::open(&self.0);
         if let Err(error) = durable_file::remove(&self.0) {
             tracing::warn!(%error, "cannot remove a temporary snapshot");
-        }
-        if tokio::runtime::Handle::try_current().is_ok() {
-            drop(crate::runtime::start_blocking(move || drop(file)));
         }
     }
 }
