@@ -73,7 +73,12 @@ fn decide(members: &[MemberHealth], ids: &KeyIds, step: RotationStep) -> Verdict
         );
     }
     let names = |is_selected: &dyn Fn(&MemberHealth) -> bool| {
-        let names = members.iter().filter(|it| is_selected(it)).map(|it| &it.member.name[..]);
+        let selected = members.iter().filter(|it| is_selected(it)).map(|it| &it.member);
+        // An announced member has no name until it starts.
+        let names = selected.map(|it| match &it.name[..] {
+            "" => format!("node {}", it.id),
+            name => name.to_owned(),
+        });
         Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
     };
     let differs = |member: &MemberHealth| {
@@ -87,8 +92,7 @@ fn decide(members: &[MemberHealth], ids: &KeyIds, step: RotationStep) -> Verdict
              copy, copy it to them and restart them, one at a time"
         ));
     }
-    if members.iter().any(|member| !member.is_reachable) {
-        let names = names(&|member| !member.is_reachable).unwrap_or_default();
+    if let Some(names) = names(&|member| !member.is_reachable) {
         return Verdict::Refused(format!(
             "these members are unreachable or still joining: {names}; start or remove them"
         ));
@@ -127,6 +131,14 @@ mod tests {
         let member = Member { name: "a".to_owned(), ..member };
         let health = keys.map(|keys| NodeHealth { cluster_key: Some(keys), ..Default::default() });
         MemberHealth { member, is_reachable: true, health }
+    }
+
+    #[test]
+    fn a_member_without_a_name_is_given_by_its_id() {
+        let mut announced = MemberHealth { is_reachable: false, ..member(None) };
+        announced.member.name.clear();
+        let verdict = decide(&[announced], &ids(1), RotationStep::Switched);
+        assert!(matches!(verdict, Verdict::Refused(it) if it.contains("joining: node 1;")));
     }
 
     #[test]

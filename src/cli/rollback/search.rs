@@ -129,7 +129,9 @@ impl<'a> Search<'a> {
         Ok(if exists {
             format!("{key} exists, and no recent deletion of it was found; give --rev or --to-time")
         } else if searched <= 1 {
-            format!("{key} has never existed; check the name. A namespace needs --namespace")
+            let is_path = self.key.contains(&b'/');
+            let hint = if is_path { "" } else { ". A namespace needs --namespace" };
+            format!("{key} has never existed; check the name{hint}")
         } else if self.past.archive_url().await?.is_some() {
             format!(
                 "no deletion of {key} began after revision {searched}, the oldest in the archive; \
