@@ -5,6 +5,7 @@
 
 use crate::actors::ExitReason;
 use crate::config::NodeConfig;
+use crate::node::error::StartError;
 
 /// Returns whether etcd's flags list other members.
 pub(crate) fn has_peers(config: &NodeConfig) -> bool {
@@ -17,12 +18,12 @@ pub(crate) fn log_membership() {
     tracing::info!("established TCP streaming connection with remote peer");
 }
 
-/// Reports an exit after which the member must be added again. `reason` is `None` if the node did
-/// not start.
-pub(crate) fn log_exit(code: u8, reason: Option<&ExitReason>) {
+/// Reports an exit after which the member must be added again.
+pub(crate) fn log_exit(code: u8, ended: Result<&ExitReason, &StartError>) {
     if code == ExitReason::Removed.code() {
         tracing::error!("the member has been permanently removed from the cluster");
-    } else if matches!(reason, Some(ExitReason::NotRecognised(_))) {
+    } else if matches!(ended, Ok(ExitReason::NotRecognised(_)) | Err(StartError::NotRecognised(_)))
+    {
         tracing::error!("ignored streaming request; ID mismatch");
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn run_with(config: NodeConfig, mut on_hangup: impl FnMut(&Node)) -> 
             discovery::move_aside(data_dir).await;
         }
         if profile.logs_for_launchers && code != 0 {
-            phrases::log_exit(code, ended.as_ref().ok());
+            phrases::log_exit(code, ended.as_ref());
             let reason = ended.map_or_else(|error| error.to_string(), |reason| reason.to_string());
             tracing::error!("{reason}");
             let is_clean = profile.removal_is_clean_exit && code == ExitReason::Removed.code();
