@@ -261,8 +261,8 @@ impl SeedingTask {
             .map_err(send_error)?;
         self.exports += u32::from(self.sending.replace(source.name()) != self.sending);
         if self.exports > EXPORTS_MAX {
-            let reason =
-                "the log was purged past every snapshot that was sent; raise raft.log_bytes_max";
+            let reason = "the log was purged past every snapshot that was sent; raise \
+                          raft.log_bytes_max, or enlarge the disk if that is more than 1/24 of it";
             return Err(AttemptError::Final(SeedFailure::Source { reason: reason.to_owned() }));
         }
         Ok(source)

@@ -169,6 +169,7 @@ async fn a_namespace_is_taken_from_before_its_deletion_and_never_overwritten() {
     assert!(printed.contains("To restore, 4 objects"), "{printed}");
     store.assert_refused(&format!("rollback {DATABASE} --yes"), "Use --namespace shop").await;
     store.assert_refused("rollback --namespace shpo --yes", "has never existed").await;
+    store.assert_refused("rollback shop --yes", "A namespace needs --namespace").await;
 
     store.put(OTHER_SECRET, ENCRYPTED.replace("first", "second")).await;
     store.assert_refused(rollback, "the key aescbc:v1:first").await;
