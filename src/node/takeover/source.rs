@@ -28,7 +28,8 @@ pub fn open(config: &NodeConfig, member: &Path) -> Result<MemberDirectory, Conve
 pub fn accept(config: &NodeConfig, etcd: MemberDirectory) -> Result<MemberDirectory, ConvertError> {
     let flags = config.etcd_flags();
     if etcd.membership.has_v2_keys {
-        let problem = "keys of the v2 API are not supported; delete them, and restart etcd on every member with --snapshot-count 1";
+        let problem = "keys of the v2 API are not supported; move their clients to v3, then delete \
+                       them, and restart etcd on every member with --snapshot-count 1";
         return Err(ConvertError::Unfit(vec![problem.to_owned()]));
     }
     let members = if flags.forces_new_cluster { 1 } else { etcd.membership.members.len() };
