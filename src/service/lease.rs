@@ -195,13 +195,12 @@ impl Session {
     fn lease_status(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseStatus>, NodeError> {
         let view = self.backend.raft.view()?;
         let Some(lease) = view.lease(id) else { return Ok(None) };
-        let left_ms = lease.deadline_ms.saturating_sub(self.backend.raft.replicated_time_ms());
         let (keys, more_keys) =
             if keys { self.readable_keys(&view, id)? } else { (Vec::new(), false) };
         Ok(Some(LeaseStatus {
             id,
             granted_ttl_seconds: lease.ttl_ms / 1_000,
-            ttl_seconds: left_ms.div_ceil(1_000),
+            ttl_seconds: lease.seconds_left(self.backend.raft.replicated_time_ms()),
             keys,
             more_keys,
         }))

@@ -191,11 +191,10 @@ impl ListLocks {
 
     fn candidate(&self, view: &View, meta: &VersionMeta) -> Result<Candidate, StorageError> {
         let value = view.value(meta.mod_revision)?;
-        let deadline_ms = view.lease(meta.lease).map_or(0, |lease| lease.deadline_ms);
-        let left_ms = deadline_ms.saturating_sub(self.backend.raft.replicated_time_ms());
+        let now_ms = self.backend.raft.replicated_time_ms();
         Ok(Candidate {
             lease: meta.lease,
-            ttl_seconds: left_ms.div_ceil(1_000),
+            ttl_seconds: view.lease(meta.lease).map_or(0, |lease| lease.seconds_left(now_ms)),
             create_revision: meta.create_revision,
             value: Bytes::copy_from_slice(&value[..value.len().min(VALUE_BYTES_MAX)]),
             value_bytes: value.len(),

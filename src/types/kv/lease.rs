@@ -29,6 +29,13 @@ impl Lease {
     pub fn renewed_until(&self, now_ms: u64) -> u64 {
         now_ms.saturating_add(self.ttl_ms).max(self.deadline_ms)
     }
+
+    /// Returns the seconds until it may expire. They are rounded down, because a holder may rely on
+    /// them.
+    #[cfg(feature = "server")]
+    pub(crate) fn seconds_left(&self, now_ms: u64) -> u64 {
+        self.deadline_ms.saturating_sub(now_ms) / 1_000
+    }
 }
 
 /// A request to grant a lease.
@@ -68,7 +75,7 @@ pub struct LeaseStatus {
     pub id: LeaseId,
     /// The time to live that was granted, in seconds.
     pub granted_ttl_seconds: u64,
-    /// Seconds until it may expire.
+    /// Whole seconds until it may expire.
     pub ttl_seconds: u64,
     /// The attached keys that the caller may read, if requested.
     pub keys: Vec<bytes::Bytes>,

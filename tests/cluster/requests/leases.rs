@@ -22,6 +22,17 @@ async fn exists(client: &Client, key: &'static str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_remaining_ttl_is_rounded_down() {
+    let cluster = Cluster::start(1);
+    let client = cluster.client();
+    let id = client.leases().grant(LONG).await.expect("the cluster serves").id;
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    let status = client.leases().time_to_live(id).await.expect("the cluster serves");
+    let left = status.expect("the lease exists").ttl_seconds;
+    assert!((1..LONG.as_secs()).contains(&left), "{left} s");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lease_expires_with_its_keys_and_never_early() {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();

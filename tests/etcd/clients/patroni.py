@@ -157,6 +157,7 @@ try:
         failures = STORE_TRACEBACK  # A watch on that member fails.
     one.kill()
     took = wait("two takes over after one was killed", lambda: two.role() == "primary")
+    print(f"the takeover took {took:.1f} s, and ended {time.time() - earliest:.1f} s after the TTL", file=sys.stderr)
     C.line(f"no sooner than the lease allows and within ttl + 15 s: {time.time() >= earliest and took < TTL + 15}")
     C.line(f"leader is {base64.b64decode(keys()['leader']['value']).decode()}, row kept {two.sql('select x from t')}, writes {two.sql('insert into t values (2) returning x')}")
     one.start(); wait("one comes back as a streaming replica", lambda: two.streams_to(one))
