@@ -1,6 +1,7 @@
 """The operator gives up on hosts that later return with their data."""
 
 import shutil
+from pathlib import Path
 
 from tests.harness.checks import expect, expect_equal
 from tests.harness.waiting import expect_throughout
@@ -75,6 +76,8 @@ def served_returns(cluster):
         member.data.mkdir(mode=0o700)
         shutil.move(aside / "member", member.data)
     cluster.replace(b).expect_exit(1, "put back the one")
+    cluster.replace(b, data_dir="b.aside").expect_exit(1, "put an empty file in its place")
+    Path("b.aside/member").touch()
     cluster.replace(b, data_dir="b.aside").wait_logged("ready node=")
     keep_etcds_writes(cluster, lost, b, c)
 
