@@ -31,8 +31,7 @@ const RESUME_MAX: Duration = Duration::from_secs(30);
 
 /// Returns whether the test passed.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
-    let machines =
-        Machines { config: SHORT_AUDIT, ..Machines::plain(3, 3).on_mib(FILLED_DISK_MIB) };
+    let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB).configured(SHORT_AUDIT);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     if let Err(error) = fill_and_empty(&mut c, arguments.seed).await {
         c.record_failure(error);
