@@ -24,14 +24,12 @@ const ROUND_MIB: u64 = 1_024;
 const SAMPLE_EVERY_MS: u64 = 100;
 
 const FILLED_DISK_MIB: u64 = 128;
-/// Audit lines name every key. By default, they would take the space that a defragmentation needs.
-const SHORT_AUDIT: &str = "[audit]\nfile_bytes_max = 65536\n";
 /// How long writes may be refused after the delete.
 const RESUME_MAX: Duration = Duration::from_secs(30);
 
 /// Returns whether the test passed.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
-    let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB).configured(SHORT_AUDIT);
+    let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     if let Err(error) = fill_and_empty(&mut c, arguments.seed).await {
         c.record_failure(error);

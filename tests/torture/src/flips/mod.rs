@@ -36,12 +36,13 @@ const NODES: usize = 3;
 /// The numbers of revisions that are written before and after the last restart.
 const REVISIONS: u64 = 260;
 const REVISIONS_IN_JOURNAL: u64 = 40;
-/// How long a node may take to serve everything and report the corruption, or to refuse to start.
+/// How long a node may take to serve everything or to refuse to start.
 const RECOVERY_MAX: Duration = Duration::from_secs(25);
+/// How long a node that served everything may take to log the corruption.
+const REPORT_MAX: Duration = Duration::from_secs(2);
 const KINDS: [FileKind; 3] = [FileKind::State, FileKind::Log, FileKind::Journal];
-/// Reads come first. The scrub then finds the flips in records that no read needs.
-const CONFIG: &str = "[raft]\nsnapshot_every_entries = 60\nlog_kept_entries = 30\n\
-                      log_bytes_max = 131072\n[storage]\nscrub_rest_s = 4\n";
+const CONFIG: &str =
+    "[raft]\nsnapshot_every_entries = 60\nlog_kept_entries = 30\nlog_bytes_max = 131072\n";
 /// The lower-case fragments by which a log line is recognized as a report of corruption.
 const CORRUPTION_KEYWORDS: [&str; 8] = [
     "damage",
@@ -215,7 +216,7 @@ async fn flip(
 async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String) {
     let client = c.client(&[slot], 2_000, 1_000, false);
     let begun = Instant::now();
-    let mut has_served = false;
+    let mut served = None;
     let mut last = String::new();
     while begun.elapsed() < RECOVERY_MAX {
         c.wait(20).await;
@@ -230,14 +231,14 @@ async fn watch(c: &mut Cluster, model: &Model, slot: usize) -> (Outcome, String)
                 if let Some(name) = corruption_report(c, slot) {
                     return (Outcome::Healed, name);
                 }
-                has_served = true;
+                let since = *served.get_or_insert_with(Instant::now);
+                if since.elapsed() > REPORT_MAX {
+                    return (Outcome::Unnoticed, String::new());
+                }
             }
             Err(Reading::Wrong(what)) => return (Outcome::Wrong, what),
             Err(Reading::Failed(error)) => last = error,
         }
-    }
-    if has_served && corruption_report(c, slot).is_none() {
-        return (Outcome::Unnoticed, String::new());
     }
     (Outcome::Stuck, last)
 }
