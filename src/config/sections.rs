@@ -228,7 +228,7 @@ pub struct StorageConfig {
     pub memory_table_bytes_max: u64,
     /// The read rate of the scrub, which verifies the state and the log; 0 disables it.
     pub scrub_bytes_per_second: u64,
-    /// The pause before each pass of the scrub.
+    /// The pause between passes of the scrub.
     pub scrub_rest_s: u64,
 }
 

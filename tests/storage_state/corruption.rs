@@ -282,6 +282,23 @@ async fn the_scrub_finds_a_branch_page_with_a_wrong_child_pointer() {
     store.shutdown();
 }
 
+#[tokio::test]
+async fn a_corrupt_value_that_nobody_reads_is_found_soon_after_a_start() {
+    let path = TempDir::new().unwrap();
+    let (store, _watch) = open(path.path(), manual_flush()).unwrap();
+    fill(&store).await;
+    store.shutdown();
+    drop(store);
+    damage(&data(path.path()), MARK.as_bytes());
+
+    let options = StateOptions { scrub_bytes_per_second: 1 << 40, ..manual_flush() };
+    let (store, reports) = open_with_reports(path.path(), options);
+    wait_for("the scrub reports damage", || reports.damage.load(Ordering::SeqCst) > 0);
+    let first_error = reports.first_error.lock().unwrap().clone();
+    assert!(first_error.contains("checksum"), "{first_error}");
+    store.shutdown();
+}
+
 /// No read notices these flips, but LMDB acts on them when it next writes the page.
 #[tokio::test]
 async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {

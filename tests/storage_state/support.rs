@@ -26,6 +26,8 @@ pub(crate) fn manual_flush() -> StateOptions {
         map_bytes: 256 << 20,
         flush_interval: Duration::from_secs(3_600),
         flush_bytes: usize::MAX,
+        // It would race with the operation that a test expects to find corruption.
+        scrub_bytes_per_second: 0,
         ..StateOptions::default()
     }
 }

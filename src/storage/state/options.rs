@@ -31,7 +31,7 @@ pub struct StateOptions {
     pub apply_limits: ApplyLimits,
     /// The scrub's rate limit, in bytes per second. 0 disables the scrub.
     pub scrub_bytes_per_second: u64,
-    /// The pause before each pass of the scrub.
+    /// The pause between passes of the scrub.
     pub scrub_pause: Duration,
     /// Whether entries must be applied without gaps. It is disabled only for openraft's conformance
     /// suite, which skips indexes.

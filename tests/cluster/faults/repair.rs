@@ -291,6 +291,8 @@ async fn damaged_while_running() -> (Cluster, usize) {
     client.put("looked-for", VALUE).await.expect("written");
     fill(&client, "others").await;
     let index = (cluster.leader().await + 1) % 3;
+    // The scrub would race with the operation that is expected to find the damage.
+    cluster.nodes[index].set_config("[storage]\nscrub_bytes_per_second = 0\n");
     // The restart clears the node's memory, so that it reads the value from the file.
     cluster.nodes[index].restart();
     cluster.wait_converged().await;

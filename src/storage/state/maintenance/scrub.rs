@@ -1,9 +1,8 @@
 //! The scrub: a slow background pass over all stored data. It finds corruption before the data is
 //! needed, and before a second member is corrupt too.
 //!
-//! Its thread first [warms up](super::warm_up) the page cache. It then checks the state's pages and
-//! the log, where reads would not reveal corruption, and afterwards runs full passes with a pause
-//! before each. A pass covers the pages of LMDB's file, every record of every table, and the log. The
+//! Its thread first [warms up](super::warm_up) the page cache. It then runs passes with a pause
+//! after each. A pass covers the pages of LMDB's file, the log, and every record of every table. The
 //! tables are read in slices, with no transaction open in between, so the scrub does not keep pages
 //! from being reused. It is rate limited to leave the disk and the processor to other work.
 //!
@@ -34,7 +33,7 @@ use crate::storage::state::shared::state_core::StateCore;
 use crate::types::Revision;
 
 const NAME: &str = "state-scrub";
-/// The delay before the initial check of the pages and the log.
+/// The delay before the first pass.
 const INITIAL_DELAY: Duration = Duration::from_millis(500);
 /// The approximate number of bytes that are read in one transaction.
 const SLICE_BYTES: usize = 256 << 10;
@@ -56,20 +55,10 @@ fn run(core: &StateCore) {
     if !is_enabled(core) {
         return;
     }
-    // The initial check skips the records, because every read verifies them and a starting node is
-    // busy.
-    if !core.pause_scrub(INITIAL_DELAY.min(core.options().scrub_pause)) {
-        return;
-    }
-    panic_point();
-    match pages(core).and_then(|pass| if pass == Pass::Complete { log(core) } else { Ok(pass) }) {
-        Ok(Pass::Complete) => {}
-        Ok(Pass::Stopped) => return,
-        Err(error) => {
-            tracing::error!(%error, "the initial scrub was interrupted")
-        }
-    }
-    while core.pause_scrub(core.options().scrub_pause) {
+    let mut pause = INITIAL_DELAY.min(core.options().scrub_pause);
+    while core.pause_scrub(pause) {
+        pause = core.options().scrub_pause;
+        panic_point();
         let started = clock::monotonic();
         match pass(core) {
             Ok(Pass::Complete) => core.hooks().scrub_completed(started.elapsed().as_secs_f64()),
@@ -88,13 +77,15 @@ pub(crate) enum Pass {
 
 fn pass(core: &StateCore) -> Result<Pass, StorageError> {
     // LMDB trusts its pages, so check them before it traverses them to read the records.
-    if pages(core)? == Pass::Stopped || in_slices(core, records)? == Pass::Stopped {
-        return Ok(Pass::Stopped);
+    // The records come last, because reads verify those that are in use.
+    for check in [pages, log, |core: &StateCore| in_slices(core, records)] {
+        if check(core)? == Pass::Stopped {
+            return Ok(Pass::Stopped);
+        }
     }
     let reader = core.head().tables.read()?;
     reader.tables().check_counts(reader.txn())?;
-    drop(reader);
-    log(core)
+    Ok(Pass::Complete)
 }
 
 fn pages(core: &StateCore) -> Result<Pass, StorageError> {
