@@ -9,7 +9,8 @@
 //! 4. History is compacted before that point, but only if it is large enough for this to help
 //!    (`history_to_keep`).
 //! 5. A follower refuses entries once less than half of the margin is left (`Budget::writable`).
-//! 6. The audit files give way to the state (`audit_file_max`).
+//! 6. The audit files give way to the state's maintenance (`Budget::audit_share`), and to the margin
+//!    (`audit_file_max`).
 //!
 //! The state's file never shrinks. Its free pages count as space that is left, but the log cannot
 //! use them. So a member needs both of these shares of the margin:
@@ -44,6 +45,8 @@ const UNFLUSHED_BYTES_MIN: u64 = 64 << 10;
 pub(crate) const LOAD_BYTES: u64 = 8 << 20;
 /// An audit file may always grow to this share of the margin.
 const AUDIT_PARTS: u64 = 64;
+/// There are three audit files, and a rotated one of each.
+const AUDIT_FILES: u64 = 6;
 
 /// The measured sizes and the configured limits, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,6 +108,9 @@ pub struct Budget {
     pub margin_missing: u64,
     /// How much space to free for a snapshot, a defragmentation or a delete of everything.
     pub maintenance_missing: u64,
+    /// What each audit file may take without using the space for that maintenance. Other programs'
+    /// files do not lower it.
+    pub audit_share: u64,
 }
 
 impl Budget {
@@ -127,14 +133,15 @@ impl Budget {
 pub(crate) fn divide(usage: &Usage) -> Budget {
     let Usage { total, free, state_used, state_files, fixed_files, map, .. } = *usage;
     let margin = margin(total);
-    let fixed = margin + margin.max(fixed_files) + usage.log_overhead + usage.audit_files;
+    let fixed = margin + margin.max(fixed_files) + usage.log_overhead;
     let usable = total.saturating_sub(usage.unavailable).saturating_sub(fixed);
     let log_share = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
     // The log takes half as much again for the entries that are waiting to be purged.
     let by_disk = usable.saturating_sub(log_share + log_share / 2) / COPIES;
+    let by_disk = by_disk.max(usage.recorded_capacity);
     let (capacity, cause) = (usage.quota, SpaceCause::Quota)
         .min((map / COPIES, SpaceCause::Map))
-        .min((by_disk.max(usage.recorded_capacity), SpaceCause::Disk));
+        .min((by_disk, SpaceCause::Disk));
 
     // The node's own copies count as free, because they fail before the disk is full.
     let available = free.saturating_add(state_files);
@@ -149,7 +156,10 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
         .saturating_sub(margin / 2)
         .min(free.saturating_sub(margin / 4))
         .min(map_left.saturating_sub(map / 16));
-    let maintained = maintenance_bytes(state_used.min(capacity)) + margin;
+    let admitted = state_used.min(capacity);
+    let maintained = maintenance_bytes(admitted);
+    // A defragmentation cannot put its copy into the free pages of the file.
+    let kept_from_audit = maintained.max(usage.state_file.saturating_add(admitted));
     Budget {
         capacity,
         cause,
@@ -167,7 +177,8 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
             .max(writable.saturating_sub(state_used) / COPIES)
             .max(UNFLUSHED_BYTES_MIN),
         margin_missing: margin.saturating_sub(free),
-        maintenance_missing: maintained.saturating_sub(available),
+        maintenance_missing: (maintained + margin).saturating_sub(available),
+        audit_share: by_disk.saturating_mul(COPIES).saturating_sub(kept_from_audit) / AUDIT_FILES,
     }
 }
 
@@ -182,11 +193,11 @@ pub(crate) fn free_min(margin: u64) -> u64 {
     margin / 8 * 3
 }
 
-/// Returns the size at which an audit file is rotated to make way for the state: the space that is
-/// free beyond the margin. On a disk at its limit, the six files together take less than a tenth of
-/// the margin.
-pub(crate) fn audit_file_max(free: u64, total: u64) -> u64 {
-    free.saturating_sub(margin(total)).max(margin(total) / AUDIT_PARTS)
+/// Returns the size at which an audit file is rotated to make way for the state: its `share`, or the
+/// space that is free beyond the margin. On a disk at its limit, the six files together take less
+/// than a tenth of the margin.
+pub(crate) fn audit_file_max(share: u64, free: u64, total: u64) -> u64 {
+    share.min(free.saturating_sub(margin(total))).max(margin(total) / AUDIT_PARTS)
 }
 
 /// Returns whether an audit file that is never rotated may grow. It gets an eighth of the margin.
@@ -379,6 +390,33 @@ mod tests {
     }
 
     #[test]
+    fn audit_files_leave_the_space_for_maintenance() {
+        for total in [128 * MIB, GIB, 8 * GIB] {
+            let used = divide(&empty(total)).capacity;
+            // A delete of everything has doubled the second file, and the store has filled again.
+            for file in [used, 2 * used] {
+                let full = Usage { state_used: used, ..holding(empty(total), file) };
+                let Budget { audit_share, log_max, .. } = divide(&full);
+                let audit_files = AUDIT_FILES * audit_file_max(audit_share, full.free, total);
+                let free = full.free - audit_files - full.log_overhead - log_max;
+                let budget = divide(&Usage { free, audit_files, ..full });
+                assert!(fits(used, used, free, total), "a defragmentation: {budget:?}");
+                assert_eq!((budget.limit, budget.maintenance_missing), (used, 0), "{budget:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn audit_files_keep_their_size_unless_the_state_itself_needs_the_space() {
+        let full = holding(empty(8 * GIB), divide(&empty(8 * GIB)).capacity);
+        let shared = Usage { free: GIB, ..holding(empty(100 * GIB), 4 * GIB) };
+        let pool = Usage { recorded_capacity: 8 * GIB, ..holding(empty(5 * GIB), 4 * GIB) };
+        for usage in [holding(empty(GIB), 100 * MIB), full, shared, pool] {
+            assert!(divide(&usage).audit_share >= 64 * MIB, "{usage:?}");
+        }
+    }
+
+    #[test]
     fn the_blocks_that_are_reserved_for_root_add_no_capacity() {
         let whole = empty(GIB);
         let unavailable = 64 * MIB;
@@ -436,7 +474,7 @@ mod tests {
     fn a_delete_fits_at_the_limit_after_the_log_has_taken_another_segment() {
         for total in [128 * MIB, 256 * MIB, GIB] {
             let full = holding(empty(total), 24 * MIB);
-            let audit = 6 * audit_file_max(0, total);
+            let audit = AUDIT_FILES * audit_file_max(0, 0, total);
             let free = margin(total) - full.log_overhead / 4 - audit;
             let budget = divide(&Usage { free, ..full });
             assert!((1..budget.writable).contains(&budget.growable), "{budget:?}");

@@ -70,6 +70,7 @@ impl Prepared {
         let started = AuditLog::start(
             file.clone(),
             config,
+            &storage.state.audit_share(),
             self.metrics.clone(),
             &self.lifetime.tasks.root(),
         );

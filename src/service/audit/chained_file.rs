@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::chain::Chain;
-use super::file::AuditFile;
+use super::file::{AuditFile, DiskShare};
 use super::line;
 use super::queue::{Lost, Sink, Stamped};
 use crate::clock::monotonic;
@@ -41,8 +41,8 @@ pub(super) struct ChainedFile {
 }
 
 impl ChainedFile {
-    pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
-        let mut file = AuditFile::open(path, config)?;
+    pub(super) fn open(path: PathBuf, config: &AuditConfig, share: &DiskShare) -> io::Result<Self> {
+        let mut file = AuditFile::open(path, config, share)?;
         let chain = file.last_line()?.and_then(|line| Chain::of(&line)).unwrap_or_default();
         Ok(Self {
             file,
@@ -128,7 +128,7 @@ mod tests {
         let path = directory.path().join("audit.log");
         let config = AuditConfig { file_bytes_max: 2_000, ..AuditConfig::default() };
         let line = |number: u64| Stamped(Duration::from_secs(number), record("x"));
-        let mut changes = ChainedFile::open(path.clone(), &config).unwrap();
+        let mut changes = ChainedFile::open(path.clone(), &config, &Default::default()).unwrap();
         for number in 0..7 {
             changes.write(&[line(number)]).expect("written");
         }
@@ -138,7 +138,7 @@ mod tests {
         let mut cut = std::fs::read(&path).unwrap();
         cut.extend_from_slice(b"{\"time\":\"2026");
         std::fs::write(&path, cut).unwrap();
-        let mut changes = ChainedFile::open(path.clone(), &config).unwrap();
+        let mut changes = ChainedFile::open(path.clone(), &config, &Default::default()).unwrap();
         changes.write(&[line(8), line(9)]).expect("written");
         changes.flush(true).expect("synced");
         assert!(changes.flush_due_in().is_none());
@@ -149,7 +149,8 @@ mod tests {
     fn a_large_backlog_is_synced_early() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let mut changes = ChainedFile::open(path.clone(), &AuditConfig::default()).unwrap();
+        let mut changes =
+            ChainedFile::open(path.clone(), &AuditConfig::default(), &Default::default()).unwrap();
         // The timer must not fire, however slow the machine is.
         changes.unsynced = Some(monotonic() + Duration::from_secs(3_600));
         while path.metadata().unwrap().len() < SYNC_BYTES as u64 {
@@ -166,7 +167,9 @@ mod tests {
         let path = directory.path().join("audit.log");
         let line = |number: u64| Stamped(Duration::from_secs(number), record("x"));
         for number in 0..2 {
-            let mut changes = ChainedFile::open(path.clone(), &AuditConfig::default()).unwrap();
+            let mut changes =
+                ChainedFile::open(path.clone(), &AuditConfig::default(), &Default::default())
+                    .unwrap();
             changes.write(&[line(number)]).expect("written");
             if number == 0 {
                 std::fs::rename(&path, path.with_extension("log.1")).expect("moved");

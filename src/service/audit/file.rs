@@ -4,6 +4,9 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::socket::AuditSocket;
 use crate::config::AuditConfig;
@@ -18,11 +21,15 @@ const MODE: u32 = 0o600;
 /// because its list of keys is bounded.
 pub(super) const LAST_LINE_BYTES_MAX: u64 = 1_024 * 1_024;
 
+/// What a file in the data directory may take of the state's disk, in bytes.
+pub(super) type DiskShare = Arc<AtomicU64>;
+
 /// A file of bounded size. It is recreated if it has been moved away. Its lines may also be copied
 /// to a socket.
 pub(super) struct AuditFile {
     path: PathBuf,
     bytes_max: u64,
+    share: DiskShare,
     file: File,
     socket: Option<AuditSocket>,
     /// The data directory, if the file is in it.
@@ -32,11 +39,12 @@ pub(super) struct AuditFile {
 impl AuditFile {
     /// Opens or creates the file. When it reaches `bytes_max`, or sooner if its disk is low on space,
     /// it is rotated and replaces the previous rotated file. A limit of 0 disables rotation.
-    pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
+    pub(super) fn open(path: PathBuf, config: &AuditConfig, share: &DiskShare) -> io::Result<Self> {
         let file = open(&path)?;
         let socket = config.socket.clone().map(AuditSocket::new);
         let data_dir = path.parent().filter(|it| is_initialized(it)).map(Path::to_owned);
-        Ok(Self { path, bytes_max: config.file_bytes_max, file, socket, data_dir })
+        let share = Arc::clone(share);
+        Ok(Self { path, bytes_max: config.file_bytes_max, share, file, socket, data_dir })
     }
 
     /// Returns the last line without its line break, if there is one. If this file is empty, the
@@ -109,7 +117,9 @@ impl AuditFile {
     }
 
     fn is_full(&self, disk: Option<DiskSpace>, bytes: u64, lines: &[u8]) -> bool {
-        let by_disk = disk.map_or(u64::MAX, |it| audit_file_max(it.free_bytes, it.total_bytes));
+        let share = if self.data_dir.is_some() { self.share.load(Relaxed) } else { u64::MAX };
+        let by_disk =
+            disk.map_or(u64::MAX, |it| audit_file_max(share, it.free_bytes, it.total_bytes));
         bytes > 0 && bytes + lines.len() as u64 > self.bytes_max.min(by_disk)
     }
 }
@@ -164,7 +174,8 @@ mod tests {
     fn the_files_leave_the_margin_free_and_shrink_with_the_free_space() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("audit.log");
-        let mut file = AuditFile::open(path, &AuditConfig::default()).expect("created");
+        let mut file =
+            AuditFile::open(path, &AuditConfig::default(), &Default::default()).expect("created");
         for _ in 0..2_000 {
             append_within(&mut file, MARGIN + 30_000).expect("appended");
             assert!(taken(&file) < 30_000);
@@ -181,7 +192,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let config = AuditConfig { file_bytes_max: 0, ..AuditConfig::default() };
         let path = directory.path().join("audit.log");
-        let mut file = AuditFile::open(path, &config).expect("created");
+        let mut file = AuditFile::open(path, &config, &Default::default()).expect("created");
         let refusal = (0..200).find_map(|_| append_within(&mut file, MARGIN).err());
         assert_eq!(refusal.expect("refused").kind(), io::ErrorKind::StorageFull);
         assert_eq!(taken(&file), MARGIN / 8 + 100);
@@ -193,7 +204,8 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("audit.log");
         let config = AuditConfig { file_bytes_max: 10, ..AuditConfig::default() };
-        let mut file = AuditFile::open(path.clone(), &config).expect("created");
+        let mut file =
+            AuditFile::open(path.clone(), &config, &Default::default()).expect("created");
         for lines in [b"one\n", b"two\n", b"six\n", b"ten\n", b"end\n"] {
             file.append(lines).expect("appended");
         }

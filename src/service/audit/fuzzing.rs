@@ -22,7 +22,8 @@ pub fn audit_log(bytes: &[u8], path: &Path) {
         let search = AuditSearch { kind: AuditKind::Changes, filter, before: None, lines_max: 3 };
         assert!(super::search::step(path, &search).expect("a readable file").lines.len() <= 3);
     }
-    let mut file = AuditFile::open(path.to_owned(), &AuditConfig::default()).expect("a file");
+    let mut file = AuditFile::open(path.to_owned(), &AuditConfig::default(), &Default::default())
+        .expect("a file");
     file.last_line().expect("a readable file");
     let left = std::fs::read(path).expect("a readable file");
     assert!(left.last().is_none_or(|last| *last == b'\n'), "the next line would be damaged");

@@ -44,6 +44,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chained_file::ChainedFile;
+use file::DiskShare;
 pub use merge::{AuditCursor, MergedLines};
 use queue::Queue;
 pub use record::{AuditCaller, AuditRecord, Decision, standalone_request_id};
@@ -87,17 +88,18 @@ impl AuditLog {
     pub fn start(
         file: PathBuf,
         config: &AuditConfig,
+        share: &DiskShare,
         metrics: NodeMetrics,
         tasks: &Tasks,
     ) -> io::Result<Self> {
-        let refusals = Refusals::open(beside(&file, REFUSED), config)?;
-        let changes = ChainedFile::open(file.clone(), config)?;
+        let refusals = Refusals::open(beside(&file, REFUSED), config, share)?;
+        let changes = ChainedFile::open(file.clone(), config, share)?;
         let changes = Queue::start("audit", changes, metrics.clone(), tasks)?;
         let refusals = Queue::start("audit-refused", refusals, metrics.clone(), tasks)?;
         // These lines are copies, and a collector must get each line only once.
         let path = beside(&file, ADMIN);
         let unsent = AuditConfig { socket: None, ..config.clone() };
-        let administration = match ChainedFile::open(path.clone(), &unsent) {
+        let administration = match ChainedFile::open(path.clone(), &unsent, share) {
             Ok(sink) => Some(Queue::start("audit-admin", sink, metrics.clone(), tasks)?),
             // A node that may write only the two files of earlier releases still starts.
             Err(error) => {
@@ -230,6 +232,7 @@ mod tests {
         let log = AuditLog::start(
             path.clone(),
             &AuditConfig::default(),
+            &Default::default(),
             NodeMetrics::new(),
             &Default::default(),
         )
@@ -253,7 +256,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
         let old = directory.path().join("old.log");
-        let mut file = AuditFile::open(path.clone(), &AuditConfig::default()).unwrap();
+        let mut file =
+            AuditFile::open(path.clone(), &AuditConfig::default(), &Default::default()).unwrap();
         file.append(b"one\n").unwrap();
         std::fs::rename(&path, &old).unwrap();
         file.append(b"two\n").unwrap();
@@ -266,9 +270,14 @@ mod tests {
         let metrics = NodeMetrics::new();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let log =
-            AuditLog::start(path, &AuditConfig::default(), metrics.clone(), &Default::default())
-                .unwrap();
+        let log = AuditLog::start(
+            path,
+            &AuditConfig::default(),
+            &Default::default(),
+            metrics.clone(),
+            &Default::default(),
+        )
+        .unwrap();
         log.record(AuditRecord { decision: Decision::Refused("not_permitted"), ..record("x") });
         let series = "chainfire_auth_refusals_total{reason=\"not_permitted\"} 1";
         assert!(metrics.render().contains(series));
@@ -279,8 +288,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
         let config = AuditConfig { required: true, ..AuditConfig::default() };
-        let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
-            .unwrap();
+        let log = AuditLog::start(
+            path.clone(),
+            &config,
+            &Default::default(),
+            NodeMetrics::new(),
+            &Default::default(),
+        )
+        .unwrap();
         log.check().expect("nothing has failed");
         log.record(AuditRecord { decision: Decision::Refused("unsigned"), ..record("x") });
         log.record(record("y"));
@@ -290,8 +305,14 @@ mod tests {
         assert!(read("audit-refused.jsonl").contains("unsigned"));
         // Writes fail while a directory occupies the file's path.
         let path = directory.path().join("replaced.log");
-        let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
-            .unwrap();
+        let log = AuditLog::start(
+            path.clone(),
+            &config,
+            &Default::default(),
+            NodeMetrics::new(),
+            &Default::default(),
+        )
+        .unwrap();
         let record_until = |is_refused: bool| {
             crate::wait::wait_for(&format!("is_refused = {is_refused}"), || {
                 let is_reached = log.check().is_err() == is_refused;

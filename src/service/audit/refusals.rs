@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::file::AuditFile;
+use super::file::{AuditFile, DiskShare};
 use super::line;
 use super::queue::{Lost, Sink, Stamped};
 use super::{AuditRecord, Decision};
@@ -58,8 +58,8 @@ impl Window {
 }
 
 impl Refusals {
-    pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
-        Ok(Self { file: AuditFile::open(path, config)?, window: Window::default() })
+    pub(super) fn open(path: PathBuf, config: &AuditConfig, share: &DiskShare) -> io::Result<Self> {
+        Ok(Self { file: AuditFile::open(path, config, share)?, window: Window::default() })
     }
 
     fn append(&mut self, text: &str) -> io::Result<()> {
@@ -114,7 +114,8 @@ mod tests {
     fn a_flood_is_summarized() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("refused.log");
-        let mut refusals = Refusals::open(path.clone(), &AuditConfig::default()).unwrap();
+        let mut refusals =
+            Refusals::open(path.clone(), &AuditConfig::default(), &Default::default()).unwrap();
         let from = |address: u32| {
             let mut refused =
                 AuditRecord { decision: Decision::Refused("unsigned"), ..record("x") };

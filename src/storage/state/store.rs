@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -219,6 +220,11 @@ impl StateStore {
     /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
     pub fn space(&self, coming_bytes: u64) -> Space {
         self.core.space(coming_bytes)
+    }
+
+    /// Returns what each audit file may take of the disk. The value follows the state's size.
+    pub(crate) fn audit_share(&self) -> Arc<AtomicU64> {
+        self.core.audit_share()
     }
 
     /// Requests a flush if the state is near `limit`. Returns whether writes must wait for it.

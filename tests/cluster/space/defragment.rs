@@ -7,6 +7,7 @@ use crate::cluster::backup::run_ok;
 use crate::cluster::harness::{
     Cluster, FailpointHolds, Load, dump, put_concurrently, random_bytes,
 };
+use crate::cluster::space::quotas::{MIB, put_long_keys, set_disk};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; run with cargo test -- --ignored"]
@@ -80,4 +81,23 @@ async fn a_defragmentation_outlasts_a_burst_that_is_larger_than_the_memtable() {
     assert_eq!(count, u64::from(VALUES));
     let first = client.range(KeyRange::single("burst/7")).await.expect("read").kvs;
     assert!(first[0].value[..] == [7; 1_000_000]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; run with cargo test -- --ignored"]
+async fn audit_files_leave_a_full_store_the_space_for_its_defragmentation() {
+    let mut cluster = Cluster::new(1);
+    set_disk(&mut cluster.nodes[0], 64 * MIB);
+    cluster.start_all();
+    let client = cluster.client();
+    // The tombstones of the first keys double the file that the second keys then fill.
+    for is_random in [false, true] {
+        let keys = put_long_keys(&client, is_random, 200_000).await;
+        assert!((10_000..200_000).contains(&keys), "{keys} keys");
+        let defragment = || client.cluster().defragment().timeout(2 * WAIT_MAX);
+        eventually("the store is defragmented", async || defragment().await.ok()).await;
+        let deleted = client.delete_range(KeyRange::prefix("k/")).timeout(WAIT_MAX).await;
+        assert_eq!(deleted.expect("deleted").deleted, keys);
+        eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+    }
 }

@@ -6,6 +6,8 @@
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::{fs, io};
 
 use super::history_count::HistoryCount;
@@ -28,6 +30,8 @@ pub(crate) struct Measured {
     pub(super) last: Mutex<Space>,
     /// Locked for a whole measurement, so that an older one never replaces a newer one.
     pub(super) history: Mutex<HistoryCount>,
+    /// [`Budget::audit_share`], for threads that must not keep the state open.
+    pub(super) audit_share: Arc<AtomicU64>,
 }
 
 /// How much space a state uses and may use, in bytes.

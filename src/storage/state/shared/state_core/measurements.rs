@@ -1,5 +1,7 @@
 //! Records and reports the state's space usage, timings and counters.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -47,7 +49,13 @@ impl StateCore {
         let mut history = self.measured.history.lock();
         let space = measure(&mut history)?;
         *self.measured.last.lock() = space;
+        self.measured.audit_share.store(space.budget.audit_share, Relaxed);
         Ok(())
+    }
+
+    /// Returns the audit files' share of the disk, which each measurement updates.
+    pub(crate) fn audit_share(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.measured.audit_share)
     }
 
     /// Returns a copy of the history count, so that it can be advanced without a lock.
