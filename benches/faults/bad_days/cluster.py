@@ -22,7 +22,7 @@ from tests.harness.web import Json
 QUOTA_MIB = 128
 PLAIN_PORT = 2378
 METRICS_PORT = 2381
-BULK_KEY = "/bulk"
+BULK_PREFIX = "/bulk"
 # The fleet has the same names.
 FLEET_PREFIX = "/fleet/"
 FLEET_PASSWORD = "fleet"
@@ -91,7 +91,9 @@ class Member(harness.Member):
 
     def put_mebibyte(self) -> None:
         value = secrets.token_urlsafe(3 << 18)
-        run("etcdctl", f"--endpoints={self.url}", *self.client_flags, "put", BULK_KEY, input=value)
+        # Each has its own key, or the API server's compactions could keep the store from filling.
+        key = BULK_PREFIX + secrets.token_hex(8)
+        run("etcdctl", f"--endpoints={self.url}", *self.client_flags, "put", key, input=value)
 
 
 class Cluster:
@@ -163,7 +165,7 @@ class Cluster:
     def compact(self) -> None:
         """Delete the bulk data, and the history."""
         leader = self.leader()
-        leader.ctl("del", BULK_KEY)
+        leader.ctl("del", "--prefix", BULK_PREFIX)
         leader.ctl("compact", "--physical", leader.status()["header"]["revision"])
 
     def reclaim_space(self) -> None:
